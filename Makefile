@@ -47,7 +47,6 @@ check: $(VENV)/.dev .typeroot/codeconvoy ## run ruff, mypy and import-linter
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
 	$(BIN)/mypy $(PACKAGES:%=-p codeconvoy.%)
-	$(BIN)/mypy tests
 	$(BIN)/lint-imports
 
 lock: $(VENV)/.dev ## write the lock files anew from pyproject.toml

@@ -22,6 +22,7 @@ from codeconvoy.workers.llm.shared_state import RedisCells
 from tests.contract.worlds import run
 from tests.support.command_line import forks
 from tests.support.llm_server import HANG, Asked, ModelServer, Step, status
+from tests.support.ports import CLOSED
 from tests.support.scripted_provider import Server, request
 
 WORKERS = 32
@@ -155,7 +156,7 @@ def test_two_hundred_prompts_of_four_processes_are_one_call_though_its_first_cal
 
 def test_redis_that_is_away_is_unavailable() -> None:
     async def go() -> None:
-        redis = open_redis("redis://127.0.0.1:1/0")
+        redis = open_redis(f"redis://{CLOSED}/0")
         with pytest.raises(Unavailable):
             await RedisCells(redis, "p", Count, 60).look("c")
         await redis.aclose()

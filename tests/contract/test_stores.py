@@ -19,9 +19,10 @@ from codeconvoy.workers.store import reads
 from codeconvoy.workers.store.partition_state import LIVE, Loaded, MemoryStore, RedisStore, StateStore, Write
 from codeconvoy.workers.store.reads import BatchedReads
 from tests.contract.worlds import run
+from tests.support.ports import CLOSED
 
 Opened = Callable[[], AbstractAsyncContextManager["Shelf"]]
-NOBODY = "redis://127.0.0.1:1/0"
+NOBODY = f"redis://{CLOSED}/0"
 
 
 @dataclass

@@ -26,6 +26,7 @@ from codeconvoy.workers.bus.protocol import TopicPartition
 from tests.support.fleets import PARTITIONS, Fleet, unique_prefix, until
 from tests.support.git_repos import commit, repository
 from tests.support.models_endpoint import KEY, endpoint
+from tests.support.ports import CLOSED
 from tests.support.workspaces import proposed, record
 
 ROLE = "pyupgrade"
@@ -143,8 +144,8 @@ def test_the_same_as_a_submission_is_answered_with_the_same(fleet: Fleet, repo: 
 
 
 def test_what_is_missing_is_said_with_the_remedy(fleet: Fleet, repo: Path, tmp_path: Path) -> None:
-    without_kafka = {"CONVOY_KAFKA": "127.0.0.1:1"}
-    without_redis = {"CONVOY_REDIS": "redis://127.0.0.1:1/0"}
+    without_kafka = {"CONVOY_KAFKA": CLOSED}
+    without_redis = {"CONVOY_REDIS": f"redis://{CLOSED}/0"}
     submit_good = ("submit", fleet.job_file(job(repo), "good.yaml"))
     for service, environment, arguments in (
         ("Kafka", without_kafka, ("projector",)),

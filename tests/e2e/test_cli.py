@@ -16,6 +16,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Proposed
 from tests.support.fleets import EDITORS, Done, Fleet, until
 from tests.support.git_repos import commit, git, repository, tree_of
+from tests.support.ports import CLOSED
 
 ACCOUNTS = '''"""Accounts."""
 import sys
@@ -285,7 +286,7 @@ def test_merge_stands_alone(fleet: Fleet, tmp_path: Path) -> None:
 
     def merge(theirs: str) -> Done:
         names = [str(tmp_path / name) for name in ("base", "ours", theirs)]
-        nowhere = {"CONVOY_KAFKA": "127.0.0.1:1", "CONVOY_REDIS": "redis://127.0.0.1:1/0"}
+        nowhere = {"CONVOY_KAFKA": CLOSED, "CONVOY_REDIS": f"redis://{CLOSED}/0"}
         return fleet.convoy("merge", *names, "--path", "a.py", **nowhere)
 
     assert merge("theirs").good().out == contents["ours"].replace("(object)", "")

@@ -32,6 +32,7 @@ from tests.support.fleets import CORE, SESSION_MS, Fleet, unique_prefix, until
 from tests.support.git_repos import repository
 from tests.support.llm_server import Asked, Fault, ModelServer, status
 from tests.support.llm_shapes import Said
+from tests.support.ports import CLOSED
 from tests.support.services import erase_prefix
 
 ANTHROPIC, OPENAI, WRONG = (f"canary-{name}-{uuid.uuid4().hex}" for name in ("anthropic", "openai", "wrong"))
@@ -271,7 +272,7 @@ def test_no_answer_of_the_command_line_holds_a_secret(ran: Ran) -> None:
         assert leaks(" ".join(command), done.out + done.err) == []
         said += done.out
     assert f"I know {MARK}" in said and f"ftp://me:{MARK}@" in said
-    broken = ran.fleet.convoy("jobs", CONVOY_REDIS=f"redis://:{URL}@127.0.0.1:1/0")
+    broken = ran.fleet.convoy("jobs", CONVOY_REDIS=f"redis://:{URL}@{CLOSED}/0")
     assert broken.status == 3 and leaks("an error", broken.out + broken.err) == []
 
 

@@ -26,9 +26,10 @@ from codeconvoy.workers.bus.protocol import Committed, Outgoing, TopicPartition
 from tests.contract.worlds import read_all
 from tests.support.fleets import until
 from tests.support.group_members import Listener, joined, values
+from tests.support.ports import CLOSED
 from tests.support.services import jar_cache
 
-NOBODY = "127.0.0.1:1"
+NOBODY = CLOSED
 LEFT_OVER_SECONDS = 90.0
 IMPORTS = (
     "import os, sys; from pathlib import Path; "

@@ -9,6 +9,7 @@ from tests.support.fleets import CORE, Fleet, executed
 from tests.support.git_repos import repository
 from tests.support.llm_server import ModelServer, helpful
 from tests.support.otlp_server import Collector
+from tests.support.ports import CLOSED
 
 KEY = "the-key-of-the-model"
 LINE = "# improved"
@@ -115,7 +116,7 @@ def test_a_process_that_does_not_trace_does_not_load_the_sdk(
     program = executed(sys.executable, "-c", TELLING)
     for endpoint, loaded in (
         ("", "loaded:"),
-        ("http://127.0.0.1:9", "loaded: opentelemetry.sdk.trace opentelemetry.exporter.otlp"),
+        (f"http://{CLOSED}", "loaded: opentelemetry.sdk.trace opentelemetry.exporter.otlp"),
     ):
         with Fleet(kafka, redis_url, prefix, tmp_path / "fleet", program=program) as fleet:
             fleet.start("isort", CONVOY_OTEL_ENDPOINT=endpoint)

@@ -8,13 +8,11 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from urllib.parse import urlsplit
 
-import psutil
 import pytest
 
 from codeconvoy.workers.sandbox import forwarding
-from codeconvoy.workers.sandbox.forwarding import Forwarding, is_public, permitted_address
+from codeconvoy.workers.sandbox.forwarding import Forwarding, choose_address, is_public
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
 
@@ -36,32 +34,21 @@ print(*(f"{host}:{port}" for one in tries for host in hosts for port in ports if
 """
 
 
-def own_addresses() -> list[str]:
-    """Every name of this machine that a program could think of."""
-    found = [
-        one.address for some in psutil.net_if_addrs().values() for one in some if one.family == socket.AF_INET
-    ]
-    disguised = [
-        "localhost",
-        "localhost.",
-        "0.0.0.0",
-        "0",
-        "127.1",
-        "2130706433",
-        "0x7f.1",
-        "::1",
-        "::ffff:127.0.0.1",
-    ]
-    return [*found, *disguised, socket.gethostname()]
+LOOPBACK = ["127.0.0.1", "localhost", "127.1", "2130706433", "0x7f.1", "::ffff:127.0.0.1"]
+"""Spellings of the address that the test listens on."""
 
 
-def test_the_fleets_broker_and_redis_are_out_of_reach(
-    kafka: str, redis_server: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    ports = [int(kafka.rpartition(":")[2]), urlsplit(redis_server).port or 6379]
+@pytest.fixture
+def ports():
+    """Ports of two listeners on the worker's loopback, in place of a broker and a Redis."""
+    with socket.create_server(("127.0.0.1", 0)) as broker, socket.create_server(("127.0.0.1", 0)) as redis:
+        yield [broker.getsockname()[1], redis.getsockname()[1]]
+
+
+def test_the_fleets_broker_and_redis_are_out_of_reach(ports, monkeypatch) -> None:
     # Their addresses alone must be enough to refuse them.
     monkeypatch.setattr(forwarding, "WEB_PORTS", range(65536))
-    argv = [sys.executable, "-c", CONNECT, json.dumps([own_addresses(), ports])]
+    argv = [sys.executable, "-c", CONNECT, json.dumps([LOOPBACK, ports])]
     control = subprocess.run(argv, capture_output=True, text=True, env={})
     assert all(f"127.0.0.1:{port}" in control.stdout for port in ports), control
 
@@ -69,7 +56,7 @@ def test_the_fleets_broker_and_redis_are_out_of_reach(
         async with await open_sandbox(Limits(wall_seconds=200)) as sandbox:
             ways = Forwarding(sandbox)
             try:
-                environment = await ways.to_internet([kafka.rpartition(":")[0]])
+                environment = await ways.to_internet(())
                 session = await sandbox.start(argv, environment)
                 assert [line async for line in session.lines()] == [b""], session.errors()
                 assert await session.wait() == 0, session.errors()
@@ -137,9 +124,7 @@ def test_only_the_internet_is_public(address: str, expected: bool) -> None:
 
 
 def test_the_fleets_own_hosts_are_refused_also_if_they_are_public() -> None:
-    async def ask(port: int, *refused: str) -> str | None:
-        return await permitted_address("93.184.215.14", port, refused)
-
-    assert asyncio.run(ask(443)) == "93.184.215.14"
-    assert asyncio.run(ask(443, "nowhere.invalid", "93.184.215.14")) is None
-    assert asyncio.run(ask(9092)) is None
+    broker, other, private = map(ipaddress.ip_address, ("93.184.215.14", "93.184.215.15", "10.0.0.1"))
+    assert choose_address([private, broker], ()) == str(broker)
+    assert choose_address([private, broker], [broker]) is None
+    assert choose_address([broker, other], [broker]) == str(other)

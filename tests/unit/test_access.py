@@ -17,6 +17,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.roles.registry import load_roles
+from tests.support.ports import CLOSED
 
 TOPICS, ROLES = Topics("fleet"), load_roles()
 ACCESS = access_by_process(TOPICS, ROLES)
@@ -24,7 +25,7 @@ DESIGN = Path(__file__).parents[2] / "docs" / "design.md"
 
 
 def test_the_groups_and_topics_are_those_of_the_components(tmp_path: Path) -> None:
-    redis = open_redis("redis://127.0.0.1:1/0")
+    redis = open_redis(f"redis://{CLOSED}/0")
     fleet = Fleet(MemoryBus(), redis, "fleet", Codec.create(), TOPICS, ROLES, {}, tmp_path)
     for kind in FOLDS:
         folds = folds_of(kind, fleet).values()

@@ -13,12 +13,12 @@ from typer.core import TyperGroup
 
 from codeconvoy.orchestrator.cli import GROUPS, groups_of, make_app, report, report_bug
 from codeconvoy.orchestrator.cli.jobs import run
-from codeconvoy.orchestrator.local.daemons import free_ports
 from codeconvoy.schemas.errors import AgentError, BadInput, ConvoyError, TooLarge, Unavailable
 from tests.support.command_line import Command
 from tests.support.git_repos import repository
 from tests.support.models_endpoint import KEY, endpoint
 from tests.support.pages import check_command, examples
+from tests.support.ports import CLOSED, CLOSED_PORT
 
 JOB = """
 repository: repo
@@ -71,9 +71,9 @@ def test_errors_have_exit_codes(
 def test_no_message_and_no_traceback_holds_a_secret(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setenv("CONVOY_REDIS", "redis://:canary-77@127.0.0.1:1/0")
+    monkeypatch.setenv("CONVOY_REDIS", f"redis://:canary-77@{CLOSED}/0")
     monkeypatch.setenv("CONVOY_PARTITIONS", "none")  # the rest of the settings can't be read
-    report(Unavailable("Redis at redis://:canary-77@127.0.0.1:1/0", "it refuses canary-77", "Start it"))
+    report(Unavailable(f"Redis at redis://:canary-77@{CLOSED}/0", "it refuses canary-77", "Start it"))
     try:
         raise ValueError("canary-77")
     except ValueError as error:
@@ -128,7 +128,7 @@ def test_without_a_broker_it_says_what_to_set(command: str, tmp_path: Path) -> N
 
 
 def test_a_redis_that_is_away_is_said(tmp_path: Path) -> None:
-    [port] = free_ports(1)
+    port = CLOSED_PORT
     done = convoy(
         tmp_path,
         "projector",
@@ -141,7 +141,7 @@ def test_a_redis_that_is_away_is_said(tmp_path: Path) -> None:
 
 
 def test_a_broker_that_is_away_is_said(tmp_path: Path, redis_url: str) -> None:
-    [port] = free_ports(1)
+    port = CLOSED_PORT
     services = {"CONVOY_KAFKA": f"127.0.0.1:{port}", "CONVOY_REDIS": redis_url}
     jobs, detector = (begin(tmp_path, name, **services) for name in ("jobs", "detector"))
     done = jobs.end()
@@ -233,7 +233,7 @@ def test_a_key_or_model_that_is_not_known_is_said_at_start(tmp_path: Path) -> No
 
 
 def test_the_doctor_shows_breakers_and_whether_limits_are_shared(tmp_path: Path, redis_url: str) -> None:
-    [port] = free_ports(1)
+    port = CLOSED_PORT
     roles = roles_file(tmp_path, f"http://127.0.0.1:{port}")
     kafka = f"127.0.0.1:{port}"
     done = convoy(

@@ -18,6 +18,7 @@ from codeconvoy.schemas.registry import ConfluentRegistry
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES, Topics
 from tests.support.golden import CURRENT, FOLDER, examples
+from tests.support.ports import CLOSED
 
 CODEC = Codec.create()
 RECORDS = dict(examples())
@@ -263,7 +264,7 @@ def test_ids_of_the_registry() -> None:
 
 
 def test_a_registry_that_does_not_answer_is_unavailable() -> None:
-    client = SchemaRegistryClient.new_client({"url": "http://127.0.0.1:9", "max.retries": 0})
+    client = SchemaRegistryClient.new_client({"url": f"http://{CLOSED}", "max.retries": 0})
     with pytest.raises(Unavailable, match="schema registry"):
         Codec.create(ConfluentRegistry(client))
 

@@ -17,6 +17,7 @@ from codeconvoy.workers.git import command, selection, source
 from codeconvoy.workers.git.selection import Selection, match, select
 from codeconvoy.workers.git.source import Local, Remote, Source, locate, open_source
 from tests.support.git_repos import commit, git, repository
+from tests.support.ports import CLOSED
 
 FILES = {"a.py": b"a\n", "docs/b.py": b"b\n", "docs/deep/c.py": b"c\n", "README": b"r\n"}
 
@@ -403,7 +404,7 @@ def test_two_processes_share_a_mirror(repo: Path, remote: AsRemote) -> None:
 
 def test_an_unreachable_remote_is_unavailable(tmp_path: Path) -> None:
     with pytest.raises(Unavailable):
-        open_source("http://127.0.0.1:1/x.git", "HEAD", tmp_path)
+        open_source(f"http://{CLOSED}/x.git", "HEAD", tmp_path)
 
 
 def test_a_command_that_hangs_is_killed_with_its_children(

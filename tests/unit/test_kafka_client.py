@@ -14,9 +14,10 @@ from codeconvoy.workers.bus.kafka import client as kafka_client
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.kafka.client import Settings
 from codeconvoy.workers.bus.protocol import Record, TopicPartition
+from tests.support.ports import CLOSED
 
 GIVEN = {
-    "bootstrap.servers": "127.0.0.1:1",
+    "bootstrap.servers": CLOSED,
     "fetch.min.bytes": "2",
     "fetch.wait.max.ms": "500",
     "enable.auto.commit": "true",

@@ -19,6 +19,7 @@ from codeconvoy.workers.bus.kafka.client import Settings, consumer_settings
 from codeconvoy.workers.bus.kafka.consumer import KafkaConsumer
 from codeconvoy.workers.bus.protocol import Committed, TopicPartition
 from tests.support.group_members import Listener
+from tests.support.ports import CLOSED
 
 API_VERSIONS, METADATA = 18, 3
 UNSUPPORTED_VERSION = 35
@@ -123,7 +124,7 @@ def test_a_member_whose_broker_is_away_is_kept(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(broker_check, "ANSWER_SECONDS", 0.01)
 
     async def go() -> None:
-        given = {"bootstrap.servers": "127.0.0.1:1"}
+        given = {"bootstrap.servers": CLOSED}
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
         for _ in range(3 * broker_check.UNANSWERED):
             assert await member.poll(1, 0.01) == []

@@ -10,7 +10,6 @@ from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.connection import Connection
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.local.daemons import free_ports
 from codeconvoy.orchestrator.operations.findings import Finding, Grade
 from codeconvoy.orchestrator.operations.model_health import call_models, look_at_models
 from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
@@ -24,6 +23,7 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.rate_limit import LineState
 from tests.support.llm_server import ModelServer
 from tests.support.models_endpoint import KEY, endpoint
+from tests.support.ports import CLOSED_PORT
 from tests.support.scripted_provider import Server, request
 
 KEYS = {"openai": KEY, "anthropic": KEY}
@@ -104,7 +104,7 @@ def test_why_the_last_call_failed_and_what_a_server_does_not_take(redis_url: str
 
 
 def test_a_redis_that_is_away_is_said() -> None:
-    [port] = free_ports(1)
+    port = CLOSED_PORT
     [finding] = asyncio.run(look(connection(f"redis://127.0.0.1:{port}/0", "p"), FIRST))
     assert finding.grade is Grade.NOTE and "of its own" in finding.says and finding.remedy
 

@@ -95,9 +95,9 @@ def test_the_command_works_on_a_copy_of_the_checkout(checkout: Path, either: str
 def test_network_is_unreachable(checkout: Path) -> None:
     listener = "import socket; s = socket.create_server(('127.0.0.1', 0)); print(s.getsockname()[1])"
     assert run(python(listener), checkout).exit_code == 0  # its own loopback is there
-    for address in (("1.1.1.1", 53), ("169.254.169.254", 80)):
-        outcome = run(python(f"import socket; socket.create_connection({address}, 5)"), checkout)
-        assert b"Network is unreachable" in outcome.output_tail
+    devices = run(python("import socket; print(*dict(socket.if_nameindex()).values())"), checkout)
+    assert b"lo" in devices.output_tail.split()
+    assert run("tail -n +2 /proc/net/route", checkout).output_tail == b"", "no route leads out"
 
 
 def test_a_server_of_the_host_is_unreachable(checkout: Path) -> None:

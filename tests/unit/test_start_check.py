@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from codeconvoy.orchestrator.local.daemons import free_ports
 from codeconvoy.orchestrator.local.local_fleet import choose_roles
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, NextProvider, Role, RoleKind
@@ -14,6 +13,7 @@ from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure
 from codeconvoy.workers.roles import start_check
 from codeconvoy.workers.roles.start_check import ModelCheck, check_models
 from tests.support.models_endpoint import KEY, endpoint
+from tests.support.ports import CLOSED_PORT
 
 PROVIDERS = ("openai", "anthropic")
 KEYS = dict.fromkeys(PROVIDERS, KEY)
@@ -82,7 +82,7 @@ def test_an_outage_is_only_noted(provider: str) -> None:
         [down] = check(role(provider, server.url))["r"]
         server.status = 429
         [busy] = check(role(provider, server.url))["r"]
-    [port] = free_ports(1)
+    port = CLOSED_PORT
     [away] = check(role(provider, f"http://127.0.0.1:{port}"))["r"]
     for one in (down, busy, away):
         assert one.bad is None and one.note.startswith(f"{provider} (127.0.0.1:")

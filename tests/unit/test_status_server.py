@@ -12,7 +12,6 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.local.daemons import free_ports
 from codeconvoy.orchestrator.processes.components import Component
 from codeconvoy.orchestrator.processes.probe import Figures, Probe, probe
 from codeconvoy.orchestrator.processes.status_server import StatusServer, _Handler
@@ -20,6 +19,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.engine.health import Health
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
+from tests.support.ports import CLOSED, CLOSED_PORT
 
 
 class Clock:
@@ -153,14 +153,14 @@ def test_a_probe_adds_up_the_engines_of_a_component(server: StatusServer, clock:
 
 
 def test_a_probe_asks_no_proxy(server: StatusServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
+    monkeypatch.setenv("http_proxy", f"http://{CLOSED}")
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.setattr(urllib.request, "_opener", None)  # `urlopen` would remember an earlier environment
     assert asyncio.run(probe(server.port)) is not None
 
 
 def test_who_does_not_answer_is_not_probed() -> None:
-    [port] = free_ports(1)
+    port = CLOSED_PORT
     assert asyncio.run(probe(port)) is None
 
 

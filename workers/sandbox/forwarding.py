@@ -145,7 +145,12 @@ async def permitted_address(host: str, port: int, refused: Collection[str]) -> s
         found = await _look_up(host)
     except OSError:
         return None
-    return next((str(address) for address in found if is_public(address) and address not in here), None)
+    return choose_address(found, here)
+
+
+def choose_address(found: Sequence[_Address], refused: Collection[_Address]) -> str | None:
+    """Return the first of a host's addresses that is public and not refused."""
+    return next((str(address) for address in found if is_public(address) and address not in refused), None)
 
 
 def is_public(address: _Address) -> bool:

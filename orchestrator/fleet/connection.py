@@ -239,6 +239,7 @@ async def connect(
         credentials=credentials_of(settings, roles, environment),
         cache=settings.cache,
         unsandboxed=settings.unsandboxed,
+        own_machine=settings.own_machine,
         servers=hosts_of(found.kafka, found.redis),
         redact=redactor_of(settings, roles, environment, found.redis),
         keep=Keep(settings.keep_prompts_seconds, settings.keep_prompts_megabytes),

@@ -84,6 +84,8 @@ class Settings(BaseSettings):
     """Of Redis that it may take, the oldest goes first."""
     unsandboxed: bool = False
     """Of the runner: run agents' tests also if there is no sandbox, or one of its limits can't be set."""
+    own_machine: bool = False
+    """The worker runs on its user's own machine, and follows that user's PATH and personal settings."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     otel_endpoint: Annotated[str, Field(pattern=r"\A(https?://\S+)?\z", repr=False)] = ""
     """URL of an OpenTelemetry collector that takes OTLP over HTTP; empty: no spans are told."""

@@ -51,6 +51,8 @@ class WorkerParts:
     tracing: Tracing = OFF
     unsandboxed: bool = False
     """True: tests and agents are run also without a sandbox, or without one of its limits."""
+    own_machine: bool = False
+    """The worker follows its user's PATH and personal settings."""
     servers: tuple[str, ...] = ()
     """Hosts of the fleet's broker and Redis: agents never reach them."""
     waiters: ChangeWaiters = field(default_factory=ChangeWaiters)
@@ -78,6 +80,7 @@ class WorkerParts:
             redact=fleet.redact,
             tracing=fleet.tracing,
             unsandboxed=fleet.unsandboxed,
+            own_machine=fleet.own_machine,
             servers=fleet.servers,
             waiters=waiters or ChangeWaiters(),
         )

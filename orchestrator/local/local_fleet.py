@@ -113,6 +113,7 @@ def _command(arguments: tuple[str, ...], instance: str, port: int) -> Sequence[s
 def child_environment(settings: Settings, connection: Connection) -> Mapping[str, str]:
     """The environment of the fleet's processes: the user's own, and where broker and Redis are."""
     return {
+        "CONVOY_OWN_MACHINE": "true",
         **os.environ,
         "CONVOY_DATA": str(settings.data.resolve()),
         "CONVOY_KAFKA": connection.kafka,

@@ -195,7 +195,7 @@ def test_file_size_and_cpu_time_are_bounded(checkout: Path, either: str) -> None
 def test_of_endless_output_the_end_is_kept(checkout: Path, either: str) -> None:
     outcome = run("yes; true", checkout, Limits(wall_seconds=0.3, output_bytes=1000))
     assert outcome.timed_out
-    assert len(outcome.output_tail) == 1000
+    assert 999 <= len(outcome.output_tail) <= 1000
     assert outcome.output_tail.endswith(b"\nstopped after 0.3 s, its time limit\n")
     assert run("yes | head -100000; echo the end", checkout).output_tail.endswith(b"y\nthe end\n")
 

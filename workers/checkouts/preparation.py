@@ -22,8 +22,10 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Mode
+from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.checkouts.listing import list_files
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import Limits
@@ -90,29 +92,35 @@ class Preparations:
         self._directory.mkdir(parents=True, exist_ok=True)
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
-    async def get(self, command: str, tree: SnapshotTree) -> Prepared:
+    async def get(
+        self, command: str, tree: SnapshotTree, *, directory: str = "", log: CommandLog | None = None
+    ) -> Prepared:
         """What a command makes of a snapshot. It runs only if its lock files are new.
 
         Args:
             command: a line for /bin/sh.
             tree: the snapshot.
+            directory: the folder that the command starts in.
+            log: receives the whole output.
 
         Raises:
             AgentError: the command has failed, with the end of its output.
             Unavailable: there is no sandbox here.
         """
-        key = key_of(command, tree)
+        key = key_of(command, tree, directory)
         lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:
             found = await asyncio.to_thread(self._open, key)
             if found is None:
-                await self._make(command, tree, key)
+                await self._make(command, tree, key, directory, log or CommandLog())
                 found = await asyncio.to_thread(self._open, key)
             if found is None:
                 raise AgentError(f"what {command!r} has made was removed at once", retryable=True)
             return found
 
-    async def _make(self, command: str, tree: SnapshotTree, key: str) -> None:
+    async def _make(
+        self, command: str, tree: SnapshotTree, key: str, directory: str, log: CommandLog
+    ) -> None:
         """Run the command, and keep what git ignores of it."""
         limits = replace(LIMITS, disk_bytes=LIMITS.disk_bytes + tree.size)
         async with await open_sandbox(limits, unsandboxed=self._unsandboxed) as sandbox:
@@ -121,17 +129,15 @@ class Preparations:
             try:
                 environment = await ways.to_internet(self._refused)
                 argv = ["/bin/sh", "-c", command]
-                session = await sandbox.start(argv, environment, stderr=asyncio.subprocess.STDOUT)
-                session.close_stdin()
-                tail = b""
-                async for chunk in session.chunks():
-                    tail = (tail + chunk)[-limits.output_bytes :]
-                code = await session.wait()
+                session = await sandbox.start(
+                    argv, environment, stderr=asyncio.subprocess.STDOUT, directory=directory
+                )
+                code, tail = await log.record(command, session, limits.output_bytes)
             finally:
                 await ways.close()
             if code != 0:
                 said = tail.decode(errors="replace").strip()
-                raise AgentError(f"{command!r} has ended with status {code}: {said[-1000:]}")
+                raise AgentError(f"{command!r} has ended with status {code}: {last_lines(said, 1000)}")
             await asyncio.to_thread(self._keep, sandbox, tree, key)
 
     def _keep(self, sandbox: Sandbox, tree: SnapshotTree, key: str) -> None:
@@ -209,7 +215,7 @@ def _locked(directory: Path, how: int = fcntl.LOCK_SH) -> Iterator[None]:
         os.close(descriptor)
 
 
-def key_of(command: str, tree: SnapshotTree) -> str:
+def key_of(command: str, tree: SnapshotTree, directory: str = "") -> str:
     """What decides whether a command has to run again: itself, and the files that say what to install."""
     files = sorted((path, entry.blob) for path, entry in tree.files.items() if _LOCK_FILE.fullmatch(path))
-    return sha256(json.dumps([command, files]).encode()).hexdigest()[:24]
+    return sha256(json.dumps([command, files, directory]).encode()).hexdigest()[:24]

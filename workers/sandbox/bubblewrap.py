@@ -58,7 +58,7 @@ def clean_environment(stage: str) -> dict[str, str]:
 
 
 def bubblewrap_arguments(
-    program: str, read_only: Sequence[str], layers: Mapping[str, str], filter_descriptor: int
+    program: str, read_only: Sequence[str], layers: Mapping[str, str], filter_descriptor: int, start: str = ""
 ) -> list[str]:
     """bubblewrap's arguments, up to the command. All but the directories of `_INSIDE` is read-only.
 
@@ -67,6 +67,7 @@ def bubblewrap_arguments(
         read_only: directories and files of the host, each at its own path.
         layers: names of layered directories, by their path in the checkout.
         filter_descriptor: of the filter of system calls.
+        start: the folder of the checkout that the command starts in.
     """
     nobody = str(places.NOBODY)
     # The network is the sandbox's own already.
@@ -90,7 +91,7 @@ def bubblewrap_arguments(
         made += ["--ro-bind", f"{STAGE}/{places.READ_ONLY}/{number}", name]
     for path, name in layers.items():
         made += ["--bind", f"{STAGE}/{places.READ_ONLY}/{name}", f"{_INSIDE[places.CHECKOUT]}/{path}"]
-    return [*made, "--remount-ro", "/", "--chdir", _INSIDE[places.CHECKOUT], "--"]
+    return [*made, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
 
 
 def _hidden_in_proc() -> Iterator[str]:

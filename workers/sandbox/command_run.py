@@ -3,6 +3,7 @@
 import asyncio
 import fcntl
 import os
+import shlex
 import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -10,11 +11,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable, Unlimited
+from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.sandbox import reporter, sandbox
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.launcher.plan import LIBRARY, NOBODY
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.report import TestReport, read_report
-from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
+from codeconvoy.workers.sandbox.session import Session
 
 MAX_REPORT_BYTES = 1024**2
 """Of all reports of tests: some 50,000 runs."""
@@ -47,6 +51,9 @@ async def run(
     layers: Mapping[str, Path] | None = None,
     unsandboxed: bool = False,
     tests: bool = True,
+    directory: str = "",
+    log: CommandLog | None = None,
+    stdio: Stdio | None = None,
 ) -> CommandOutcome:
     """Run a command in a checkout that nobody else sees. Cancelling kills all of its processes.
 
@@ -57,6 +64,9 @@ async def run(
         layers: directories of the host that it finds in its checkout, see `Sandbox.start`.
         unsandboxed: run it even if the sandbox or one of its limits is unavailable.
         tests: the command's purpose is to run tests, so it has failed if none was reported as passed.
+        directory: the folder of the checkout that the command starts in.
+        log: receives the whole output.
+        stdio: see `Sandbox.start`. No output is kept then.
 
     Raises:
         Unavailable: the command could not be started at all.
@@ -71,9 +81,18 @@ async def run(
         await asyncio.to_thread(fill, place.checkout)
         with _Report(place) as report:
             try:
-                outcome = await _run(place, argv, report.environment, layers, limits)
+                session = await place.start(
+                    argv,
+                    report.environment,
+                    layers=layers,
+                    stderr=asyncio.subprocess.STDOUT,
+                    directory=directory,
+                    stdio=stdio,
+                )
             except Unlimited as why:
                 return not_executed(why)
+            line = command if isinstance(command, str) else shlex.join(command)
+            outcome = await _finish(place, session, line, log or CommandLog(), limits)
             return judge(outcome, report.read(), limits, tests=tests)
 
 
@@ -83,26 +102,17 @@ def not_executed(why: Unavailable) -> CommandOutcome:
     return CommandOutcome(-1, False, 0, f"{why.reason}. {why.remedy}".encode(), "none", unset)
 
 
-async def _run(
-    place: Sandbox,
-    argv: Sequence[str],
-    environment: Mapping[str, str],
-    layers: Mapping[str, Path] | None,
-    limits: Limits,
+async def _finish(
+    place: Sandbox, session: Session, command: str, log: CommandLog, limits: Limits
 ) -> CommandOutcome:
-    """Run the command, and keep the end of its output."""
+    """Wait for a started command, and keep the end of its output."""
     begun = time.monotonic()
-    session = await place.start(argv, environment, layers=layers, stderr=asyncio.subprocess.STDOUT)
-    session.close_stdin()
-    tail = bytearray()
-    async for chunk in session.chunks():
-        tail += chunk
-        del tail[: -limits.output_bytes]
+    status, tail = await log.record(command, session, limits.output_bytes)
     return CommandOutcome(
-        exit_code=await session.wait(),
+        exit_code=status,
         timed_out=session.timed_out,
         duration_ms=round((time.monotonic() - begun) * 1000),
-        output_tail=bytes(tail),
+        output_tail=tail,
         sandbox="bubblewrap" if place.is_walled else "unsandboxed",
         unset_limits=session.unset_limits,
     )
@@ -147,7 +157,7 @@ def judge(outcome: CommandOutcome, report: TestReport, limits: Limits, *, tests:
     counted = replace(outcome, tests_passed=report.passed)
     if outcome.timed_out:
         tail = outcome.output_tail + f"\nstopped after {limits.wall_seconds:.3g} s, its time limit\n".encode()
-        return replace(counted, output_tail=tail[-limits.output_bytes :])
+        return replace(counted, output_tail=last_lines(tail, limits.output_bytes))
     if report.unfinished:
         reason = "tests began and did not end"
     elif report.failed:
@@ -159,4 +169,4 @@ def judge(outcome: CommandOutcome, report: TestReport, limits: Limits, *, tests:
     if outcome.exit_code != 0:
         return counted
     tail = outcome.output_tail + f"\nexit status 0, but {reason}\n".encode()
-    return replace(counted, exit_code=1, output_tail=tail[-limits.output_bytes :])
+    return replace(counted, exit_code=1, output_tail=last_lines(tail, limits.output_bytes))

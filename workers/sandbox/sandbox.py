@@ -74,6 +74,10 @@ async def _probe(program: str) -> str:
         return why.reason
 
 
+Stdio = tuple[int, int, int]
+"""Descriptors for the stdin, stdout and stderr of a program."""
+
+
 @dataclass(frozen=True, slots=True)
 class _Command:
     """What the launcher starts. See `Sandbox.start`, and `LaunchPlan` for the directories."""
@@ -84,6 +88,8 @@ class _Command:
     read_only: Sequence[str] = ()
     layers: Mapping[str, str] = field(default_factory=dict)
     descriptors: Sequence[int] = ()
+    directory: str = ""
+    stdio: Stdio | None = None
 
 
 class Sandbox:
@@ -147,6 +153,8 @@ class Sandbox:
         read_only: Sequence[str] = (),
         layers: Mapping[str, Path] | None = None,
         stderr: int = asyncio.subprocess.PIPE,
+        directory: str = "",
+        stdio: Stdio | None = None,
     ) -> Session:
         """Start a program in the checkout. The one before must have ended.
 
@@ -157,6 +165,8 @@ class Sandbox:
             layers: directories of the host that the program finds in its checkout, by their path there. What
                 it changes in them stays in the sandbox. See `Preparations`.
             stderr: where it goes: by default to `Session.errors`.
+            directory: the folder of the checkout that the program starts in; empty: the top.
+            stdio: used in place of the session's pipes, such as the terminal of `convoy shell`.
 
         Raises:
             Unlimited: one of the limits can't be set here, and must be.
@@ -168,14 +178,16 @@ class Sandbox:
         await asyncio.to_thread(self._make_room, layers)
         given = {**clean_environment(self._stage), **(environment or {})}
         if self._program is None:
-            return await self._launch(_Command(argv, given, stderr))
+            return await self._launch(_Command(argv, given, stderr, directory=directory, stdio=stdio))
         rules = seccomp.filter_program(platform.machine(), owned_memory_only=not self._counts_memory)
         read_only = tuple(dict.fromkeys((*interpreter_directories(), *read_only)))
         names = {path: sha256(f"{path}\0{below}".encode()).hexdigest()[:16] for path, below in layers.items()}
         with _readable(rules) as descriptor:
-            walled = [*bubblewrap_arguments(self._program, read_only, names, descriptor), *argv]
-            below = {names[path]: str(directory) for path, directory in layers.items()}
-            return await self._launch(_Command(walled, given, stderr, read_only, below, (descriptor,)))
+            walled = [*bubblewrap_arguments(self._program, read_only, names, descriptor, directory), *argv]
+            below = {names[path]: str(source) for path, source in layers.items()}
+            return await self._launch(
+                _Command(walled, given, stderr, read_only, below, (descriptor,), stdio=stdio)
+            )
 
     def _make_room(self, layers: Mapping[str, Path]) -> None:
         """Make the directories that layers are mounted on. Without a sandbox, copy the layers there."""
@@ -189,6 +201,7 @@ class Sandbox:
         """Start the launcher, and wait until it has started the command."""
         spaces = self._made.spaces if isinstance(self._made, Namespaces) else ()
         output, stdout = await PipeEnd.open()
+        stdio = command.stdio or (asyncio.subprocess.PIPE, stdout, command.stderr)
         reading, writing = os.pipe()
         with os.fdopen(reading, "rb") as reports:
             try:
@@ -196,9 +209,9 @@ class Sandbox:
                     sys.executable,
                     *("-I", "-S", "-c", _START_LAUNCHER, str(Path(__file__).parent)),
                     *(json.dumps(self._plan(writing, spaces, command)), *command.argv),
-                    stdin=asyncio.subprocess.PIPE,
-                    stdout=stdout,
-                    stderr=command.stderr,
+                    stdin=stdio[0],
+                    stdout=stdio[1],
+                    stderr=stdio[2],
                     env=command.environment,
                     cwd="/",
                     start_new_session=True,
@@ -248,6 +261,7 @@ class Sandbox:
             processes=limits.processes + _OVERHEAD,
             tick_seconds=limits.tick_seconds,
             lenient=self._lenient,
+            directory=command.directory,
         )
 
     def listen(self) -> socket.socket:

@@ -48,8 +48,8 @@ class RunnerTasks(Executor):
             unsandboxed: run commands also if there is no sandbox here, or one of its limits can't be set.
         """
         self._files, self._agent_id = files, agent_id
-        preparations = Preparations(files.cache, refused, unsandboxed=unsandboxed)
-        self._commands = SnapshotCommands(preparations, unsandboxed)
+        self._preparations = Preparations(files.cache, refused, unsandboxed=unsandboxed)
+        self._unsandboxed = unsandboxed
         self._snapshots = Snapshots(files)
         places = (Path(tempfile.gettempdir()),)
         self._cleaning = asyncio.create_task(asyncio.to_thread(remove_left_over, places))
@@ -118,7 +118,7 @@ class RunnerTasks(Executor):
 
     async def _can_prepare(self, work: RunWork, tree: SnapshotTree) -> bool:
         try:
-            return not work.prepare or bool(await self._commands.preparations.get(work.prepare, tree))
+            return not work.prepare or bool(await self._preparations.get(work.prepare, tree))
         except AgentError as error:
             if error.retryable:
                 raise
@@ -130,7 +130,8 @@ class RunnerTasks(Executor):
         """Run a command on a fresh copy of these files."""
         tests = isinstance(work, RunWork)  # they may have to be run on the base commit, too
         seconds = task.deadline_seconds / 3 * (1 if tests else 2)
-        return await self._commands.run(command, tree, seconds, prepare=work.prepare, tests=tests)
+        commands = SnapshotCommands(self._preparations, self._unsandboxed)
+        return await commands.run(command, tree, seconds, prepare=work.prepare, tests=tests)
 
 
 def outcome_of(here: CommandOutcome, before: CommandOutcome | None) -> str:

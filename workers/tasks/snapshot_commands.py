@@ -2,14 +2,17 @@
 
 import math
 import os
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.workers.checkouts.preparation import Preparations, Prepared
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome, not_executed, run
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
+from codeconvoy.workers.sandbox.sandbox import Stdio
 
 OUTPUT_CHARS = 8_000
 """Of the end of what a command writes."""
@@ -22,9 +25,24 @@ class SnapshotCommands:
     preparations: Preparations
     unsandboxed: bool = False
     """Run commands also if there is no sandbox here, or one of its limits can't be set."""
+    directory: str = ""
+    """The folder of the repository in which `prepare` and the commands start; empty: the top."""
+    log: CommandLog = field(default_factory=CommandLog)
+    """Receives the whole output of `prepare` and the commands."""
+
+    async def prepare(self, command: str, tree: SnapshotTree) -> Prepared:
+        """Run the job's `prepare` on a snapshot, unless its result can be reused. See `Preparations.get`."""
+        return await self.preparations.get(command, tree, directory=self.directory, log=self.log)
 
     async def run(
-        self, command: str, tree: SnapshotTree, seconds: float, *, prepare: str, tests: bool
+        self,
+        command: str,
+        tree: SnapshotTree,
+        seconds: float,
+        *,
+        prepare: str,
+        tests: bool,
+        stdio: Stdio | None = None,
     ) -> CommandOutcome:
         """Run a command on a snapshot.
 
@@ -34,12 +52,13 @@ class SnapshotCommands:
             seconds: the time limit of the command, without `prepare`.
             prepare: the job's command that installs what the snapshot depends on; empty: there is none.
             tests: see `command_run.run`.
+            stdio: connects the command to the user of `convoy shell`.
 
         Raises:
             AgentError: `prepare` has failed.
         """
         try:
-            prepared = await self.preparations.get(prepare, tree) if prepare else None
+            prepared = await self.prepare(prepare, tree) if prepare else None
         except Unavailable as why:
             return not_executed(why)
 
@@ -55,6 +74,9 @@ class SnapshotCommands:
             layers=prepared.layers if prepared is not None else None,
             unsandboxed=self.unsandboxed,
             tests=tests,
+            directory=self.directory,
+            log=self.log if stdio is None else None,
+            stdio=stdio,
         )
 
 
@@ -72,4 +94,4 @@ def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:
 
 def output_of(outcome: CommandOutcome) -> str:
     """The end of what a command has written, without blank lines around it: many views show one line."""
-    return outcome.output_tail.decode("utf-8", "replace").strip()[-OUTPUT_CHARS:]
+    return last_lines(outcome.output_tail.decode("utf-8", "replace").strip(), OUTPUT_CHARS)

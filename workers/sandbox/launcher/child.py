@@ -88,7 +88,7 @@ def start(plan: LaunchPlan, command: list[str], ask_parent: Callable[[], None]) 
     ask_parent()  # it puts this process into the cgroups
     with open("/proc/self/oom_score_adj", "w") as file:
         file.write("1000")  # if memory runs out, this goes first, on the whole machine
-    os.chdir(f"{plan.stage}/{CHECKOUT}")
+    os.chdir(f"{plan.stage}/{CHECKOUT}/{plan.directory}")
     _give_up_privileges(plan)
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if not plan.namespaces:

@@ -45,6 +45,8 @@ class LaunchPlan(NamedTuple):
     """Between two looks at limits that the kernel does not enforce."""
     lenient: bool
     """True: start the command though a limit can't be set."""
+    directory: str = ""
+    """Without a sandbox: the folder of the checkout that the command starts in."""
 
 
 class SetUpError(Exception):

@@ -1,0 +1,58 @@
+"""Keeps the output of `prepare` and of checks, as a terminal would have shown it."""
+
+from collections.abc import Callable
+
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.workers.sandbox.session import Session
+
+MAX_LOG_BYTES = 64 * 1024**2
+"""If the output is longer, its middle is left out."""
+
+
+class CommandLog:
+    """The commands that one task has run, each with its output and exit status."""
+
+    def __init__(self, echo: Callable[[bytes], None] | None = None, limit: int = MAX_LOG_BYTES) -> None:
+        """Begin an empty log. `echo` is called with everything that is written to it."""
+        self._echo, self._half = echo, limit // 2
+        self._head, self._tail = bytearray(), bytearray()
+        self._written = 0
+        self._is_at_line_start = True
+
+    async def record(self, command: str, session: Session, keep: int) -> tuple[int, bytes]:
+        """Log a started command until it ends. Return its exit status and last lines, up to `keep` bytes."""
+        self.note(f"$ {command}")
+        session.close_stdin()
+        tail = bytearray()
+        async for chunk in session.chunks():
+            self.write(chunk)
+            tail += chunk
+            del tail[: -keep - 1]  # one more byte shows whether the first line is whole
+        status = await session.wait()
+        self.note("[stopped at its time limit]" if session.timed_out else f"[exit status {status}]")
+        return status, last_lines(bytes(tail), keep)
+
+    def note(self, line: str) -> None:
+        """Add a line of codeconvoy's own."""
+        self.write((b"" if self._is_at_line_start else b"\n") + f"{line}\n".encode(errors="replace"))
+
+    def write(self, chunk: bytes) -> None:
+        """Add output."""
+        if not chunk:
+            return
+        if self._echo is not None:
+            self._echo(chunk)
+        room = self._half - len(self._head)
+        self._head += chunk[:room]
+        self._tail += chunk[room:]
+        del self._tail[: -self._half]
+        self._written += len(chunk)
+        self._is_at_line_start = chunk.endswith(b"\n")
+
+    def content(self) -> bytes:
+        """Return the log. A line in its middle reports what was over the limit."""
+        if self._written == len(self._head) + len(self._tail):
+            return bytes(self._head + self._tail)
+        head = bytes(self._head[: self._head.rfind(b"\n") + 1])
+        tail = last_lines(bytes(self._tail), self._half - 1)
+        return head + f"[{self._written - len(head) - len(tail):,} bytes left out]\n".encode() + tail

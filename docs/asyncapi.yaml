@@ -527,6 +527,12 @@ components:
         priority:
           type: integer
           default: 0
+        retry:
+          $ref: '#/components/schemas/Retry'
+          default:
+            job: ''
+            since: -1
+            tasks: []
       required:
       - repository
       additionalProperties: false
@@ -571,6 +577,56 @@ components:
           description: The role that merges if the strategy is `semantic`.
           type: string
           default: merger
+      required: []
+      additionalProperties: false
+    RetriedTask:
+      title: RetriedTask
+      description: How far earlier jobs got with a task.
+      type: object
+      properties:
+        index:
+          description: The task's position in the job's `tasks`, from 0.
+          type: integer
+        continues:
+          description: The task's ids in those jobs, the latest first.
+          type: array
+          items:
+            type: string
+          default: []
+        changed:
+          description: Files in which its edits have landed, and still need their reviews and tests.
+          type: array
+          items:
+            type: string
+          default: []
+        is_done:
+          description: Its agent has finished, and runs again only if a review or test sends the work back.
+          type: boolean
+          default: false
+        feedback:
+          description: Why its work was last sent back.
+          type: string
+          default: ''
+      required:
+      - index
+      additionalProperties: false
+    Retry:
+      title: Retry
+      description: The ended job that a job continues. Filled in by `convoy retry`.
+      type: object
+      properties:
+        job:
+          type: string
+          default: ''
+        since:
+          description: 'The change that reviews and tests compare with; -1: the one that this job begins on.'
+          type: integer
+          default: -1
+        tasks:
+          type: array
+          items:
+            $ref: '#/components/schemas/RetriedTask'
+          default: []
       required: []
       additionalProperties: false
     Strategy:

@@ -95,6 +95,30 @@ class Budget(_Spec, frozen=True, kw_only=True):
     seconds: int = 0
 
 
+class RetriedTask(_Spec, frozen=True, kw_only=True):
+    """How far earlier jobs got with a task."""
+
+    index: int
+    """The task's position in the job's `tasks`, from 0."""
+    continues: tuple[str, ...] = ()
+    """The task's ids in those jobs, the latest first."""
+    changed: tuple[str, ...] = ()
+    """Files in which its edits have landed, and still need their reviews and tests."""
+    is_done: bool = False
+    """Its agent has finished, and runs again only if a review or test sends the work back."""
+    feedback: str = ""
+    """Why its work was last sent back."""
+
+
+class Retry(_Spec, frozen=True, kw_only=True):
+    """The ended job that a job continues. Filled in by `convoy retry`."""
+
+    job: str = ""
+    since: int = -1
+    """The change that reviews and tests compare with; -1: the one that this job begins on."""
+    tasks: tuple[RetriedTask, ...] = ()
+
+
 class JobSpec(_Spec, frozen=True, kw_only=True):
     """A job: what to do to which files of which repository, by whom, and within which limits."""
 
@@ -136,6 +160,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     deadline_seconds: int = 7_200
     budget: Budget = Budget()
     priority: int = 0
+    retry: Retry = Retry()
 
     @property
     def round_seconds(self) -> int:

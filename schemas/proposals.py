@@ -129,6 +129,8 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     summary: str = ""
     usage: Usage | None = None
     seconds: float = 0.0
+    message: str = ""
+    """The whole commit message, whose title is `summary`. Empty: the message is made of role and summary."""
 
 
 class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Unmerged"):
@@ -189,6 +191,26 @@ class AgentSession(_Record, frozen=True, kw_only=True):
     """Files that others have changed since the agent has read or written them, as it knows them."""
 
 
+class LeftOut(_Record, frozen=True, kw_only=True):
+    """A file that an agent has made or changed, and that no proposal can hold."""
+
+    path: str
+    reason: str
+    patch: bytes = b""
+    """The edit as `git diff` prints it. Empty: it could not be kept."""
+
+
+class DraftPart(_Record, frozen=True, kw_only=True):
+    """A part of a draft that is too large for one record. Joined, they are a StoredResult in MessagePack."""
+
+    sha256: str
+    """The hash of the joined parts."""
+    number: int
+    """Counts the parts, from 0."""
+    count: int
+    content: bytes
+
+
 class StoredResult(_Record, frozen=True, kw_only=True):
     """What a task came to, on the `results` log before anything else is done with it: so that it is paid for
     once. Its key is the task. A worker that is given the task again writes the same proposal again."""
@@ -197,3 +219,9 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     is_draft: bool = False
     """What a coding agent has left in its checkout, however it ended. Nobody proposes it but a person."""
     session: AgentSession | None = None
+    objection: str = ""
+    """Why the draft could not be proposed, as a message to the agent that continues it."""
+    left_out: tuple[LeftOut, ...] = ()
+    """Files that the edits of the draft lack."""
+    part: DraftPart | None = None
+    """If set, this record holds only a part of a draft."""

@@ -19,7 +19,7 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     stayed: tuple[str, ...] = ()
     """Files that still have them, since others have built on them."""
     summary: str = ""
-    """The last words of an agent that has edited nothing: they are all that it has made."""
+    """A coding agent's final message, if it is an answer or explains why nothing was edited."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

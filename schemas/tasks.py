@@ -34,6 +34,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """See the job's field. Only coding agents have a checkout."""
     feedback: tuple[str, ...] = ()
     """Why earlier rounds were not accepted."""
+    continues: tuple[str, ...] = ()
+    """Tasks of earlier jobs whose work this one continues, the latest first."""
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
@@ -104,7 +106,7 @@ class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """Empty: all files that the job has changed."""
     reason: str
     tasks: tuple[str, ...] = ()
-    """Those of the job whose changes are taken out; empty: all."""
+    """The tasks whose changes are taken out, also of jobs that it continues; empty: all of the job."""
 
 
 class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PublishWork"):

@@ -31,6 +31,7 @@ from codeconvoy.workers.bus.protocol import Bus, Outgoing
 from codeconvoy.workers.bus.records import key_of
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits
 from codeconvoy.workers.engine.fold_engine import FoldEngine
+from codeconvoy.workers.projection import draft_parts
 from codeconvoy.workers.projection.contents import BlobCache, Contents, RedisBlobs
 from codeconvoy.workers.projection.projector import ResultIndex, WorkspaceProjector
 from codeconvoy.workers.projection.record_reader import RecordReader
@@ -320,5 +321,27 @@ def test_stored_results_are_found_by_task_and_round(world: World, request: pytes
             assert await place.records().results(WORKSPACE, "t", 2) == [made[1], merged]
             assert await place.records().draft("t") == draft
             assert await place.records().draft("u") is None
+
+    run(go())
+
+
+def test_only_a_complete_newer_draft_replaces_a_draft(
+    world: World, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(draft_parts, "PART_BYTES", 500)
+    old, new = (
+        StoredResult(proposal=record(proposed(edit("a", None, b"x" * 2_000)), "t", round_), is_draft=True)
+        for round_ in (1, 3)
+    )
+    void = StoredResult(proposal=record(Void(reason="no sandbox"), "t", 2))
+    parts = list(draft_parts.split_draft(new))
+    assert draft_parts.join_draft(parts[1:]) is None
+
+    async def go() -> None:
+        async with place_in(world, request) as place, place.projecting():
+            await place.write(void, old, *[void] * 30, *parts[:2])
+            assert await place.records().draft("t") == old
+            await place.write(*parts, old)
+            assert await place.records().draft("t") == new
 
     run(go())

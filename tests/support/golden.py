@@ -24,7 +24,7 @@ from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.tasks import Task, Work
 
 FOLDER = Path(__file__).parent.parent / "data" / "golden"
-CURRENT = "v1.json"
+CURRENT = "current.json"
 
 PATH_FIELDS = {"file_path", "path", "test_path", "reads", "also", "paths"}
 """Fields that hold paths, where they hold text."""

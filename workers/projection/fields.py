@@ -2,7 +2,7 @@
 
     c:WORKSPACE:NUMBER          a change
     v:WORKSPACE:NUMBER:PATH     what a path has held before, from 0 on
-    t:TASK                      where the results of a task's latest round are on `results`
+    t:TASK                      where a task's latest results and draft are on `results`
 
 All but the last are written once, so that a landing costs the same after a thousand changes as after ten.
 """
@@ -14,11 +14,18 @@ from codeconvoy.workers.projection.protocol import Change
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True):
-    """The results of a task's latest round that has any."""
+    """The results of a task's latest round that has any, and its latest draft of any round."""
 
     round: int = 0
     offsets: tuple[int, ...] = ()
     """On `results`, in order."""
+    draft_round: int = 0
+    draft: tuple[int, ...] = ()
+    """The offset of the draft, or those of all its parts."""
+    incomplete: str = ""
+    """The hash of a newer draft of which parts are missing."""
+    parts: tuple[int, ...] = ()
+    """The offsets of its parts so far."""
 
 
 def change_field(workspace: str, number: int) -> str:

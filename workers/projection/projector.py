@@ -139,6 +139,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         commit=proposed.commit,
         merged_by=proposed.merge.strategy if proposed.merge else None,
         files=verdict.changed,
+        message=proposed.message,
     )
 
 
@@ -171,11 +172,30 @@ class ResultIndex(Silent[Stored]):
 
     @override
     def step(self, state: Stored, record: Record, now: int) -> tuple[Stored, Sequence[Outgoing]]:
-        round_ = decoded(self._codec, record, StoredResult).proposal.round
+        result = decoded(self._codec, record, StoredResult)
+        if result.is_draft:
+            return _with_draft(state, result, record.offset), ()
+        round_ = result.proposal.round
         if round_ < state.round:
             return state, ()
         earlier = state.offsets[1 - MAX_RESULTS :] if round_ == state.round else ()
-        return Stored(round_, (*earlier, record.offset)), ()
+        return msgspec.structs.replace(state, round=round_, offsets=(*earlier, record.offset)), ()
+
+
+def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
+    """Index a draft or a part of one. Only a complete draft replaces the previous one."""
+    round_, part = draft.proposal.round, draft.part
+    if round_ < state.draft_round:
+        return state
+    offsets: tuple[int, ...] = (offset,)
+    if part is not None:
+        earlier = state.parts if part.sha256 == state.incomplete else ()
+        if part.number != len(earlier):
+            return state
+        offsets = (*earlier, offset)
+        if len(offsets) < part.count:
+            return msgspec.structs.replace(state, incomplete=part.sha256, parts=offsets)
+    return msgspec.structs.replace(state, draft_round=round_, draft=offsets, incomplete="", parts=())
 
 
 def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, ProjectedWorkspace]]) -> list[str]:

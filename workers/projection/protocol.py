@@ -63,6 +63,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The commit that it took in from git; empty for all others."""
     merged_by: Strategy | None
     files: tuple[Changed, ...]
+    message: str = ""
+    """The whole commit message, if the proposal has one."""
 
 
 @dataclass(frozen=True, slots=True)

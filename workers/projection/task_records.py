@@ -7,6 +7,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.workers.projection.draft_parts import join_draft
 from codeconvoy.workers.projection.fields import Stored, results_field, results_in
 from codeconvoy.workers.projection.protocol import Records
 from codeconvoy.workers.projection.record_reader import RecordReader
@@ -27,12 +28,11 @@ class TaskRecords(Records):
     async def results(self, workspace: str, task_id: str, round_: int) -> Sequence[ProposalRecord]:
         stored = await self._stored(task_id)
         found = await self._read(task_id, stored.offsets) if stored.round == round_ else []
-        return [result.proposal for result in found if not result.is_draft]
+        return [result.proposal for result in found]
 
     @override
     async def draft(self, task_id: str) -> StoredResult | None:
-        found = await self._read(task_id, (await self._stored(task_id)).offsets)
-        return next((result for result in reversed(found) if result.is_draft), None)
+        return join_draft(await self._read(task_id, (await self._stored(task_id)).draft))
 
     async def _stored(self, task_id: str) -> Stored:
         """Where the results of a task are, as of now or later."""

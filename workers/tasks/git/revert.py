@@ -109,8 +109,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     if view is None:
         raise BadInput("workspace", f"{task.workspace!a} is not open", "Name the workspace of the job")
     changes = await access.workspaces.changes(task.workspace)
-    own = [one for one in changes if one.job_id == work.job_id]
-    own = [one for one in own if not work.tasks or one.task_id in work.tasks]
+    own = [one for one in changes if (one.task_id in work.tasks if work.tasks else one.job_id == work.job_id)]
     changed = dict.fromkeys(path for one in own for path, _, _ in one.files)
     paths = [path for path in changed if not work.paths or path in work.paths]
     now = await access.workspaces.snapshot(task.workspace, paths, max(task.after, view.changes))

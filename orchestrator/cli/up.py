@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.local.local_fleet import (
     fleet_services,
     only_here,
     settings_at,
+    wait_for_leaders,
 )
 from codeconvoy.orchestrator.local.service_choice import Force
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
@@ -168,6 +169,9 @@ async def _supervise(
             # Meanwhile the processes load their modules.
             async with connect(settings_at(settings, connection), os.environ) as fleet:
                 await fleet.prepare()
+                await wait_for_leaders(fleet)
+            if not is_live:
+                teller.topics_are_ready()
         except BaseException:
             hurry.set()
             stop.set()
@@ -181,7 +185,7 @@ class _Teller:
 
     def __init__(self, console: Console) -> None:
         self._console = console
-        self._is_up = False
+        self._is_up = self._has_topics = False
         self.children: tuple[Child, ...] = ()
 
     def changed(self, child: Child) -> None:
@@ -193,7 +197,16 @@ class _Teller:
             self._say(f"{child.service.name}: unhealthy: {plain(problems)}")
         elif child.state in (State.RUNNING, State.DRAINING):
             self._say(f"{child.service.name}: {child.state}")
-        if not self._is_up and all(each.state is State.RUNNING for each in self.children):
+        self._report_if_up()
+
+    def topics_are_ready(self) -> None:
+        """The broker serves all partitions."""
+        self._has_topics = True
+        self._report_if_up()
+
+    def _report_if_up(self) -> None:
+        is_running = all(each.state is State.RUNNING for each in self.children)
+        if is_running and self._has_topics and not self._is_up:
             self._is_up = True
             self._say(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")
 

@@ -28,7 +28,7 @@ from codeconvoy.schemas.registry import ConfluentRegistry
 from codeconvoy.schemas.roles import NextProvider, Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
-from codeconvoy.workers.bus.kafka.client import PATIENCE_SECONDS
+from codeconvoy.workers.bus.kafka.client import PATIENCE_SECONDS, RETRY_SECONDS
 from codeconvoy.workers.bus.protocol import Bus
 from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials, key_variable
@@ -227,7 +227,10 @@ async def connect(
     registry = ConfluentRegistry.connect(settings.schema_registry) if settings.schema_registry else None
     codec = Codec.create(registry, topics, (*roles, *SERVICE_ROLES))
     patience = PATIENCE_SECONDS if process == CLIENT else START_SECONDS
-    bus = KafkaBus(kafka_settings(settings, found.kafka), embedded=found.embedded, patience=patience)
+    client = kafka_settings(settings, found.kafka)
+    if process == CLIENT:  # a process of the fleet repeats a write that timed out; a command has one attempt
+        client = {"delivery.timeout.ms": f"{RETRY_SECONDS * 1000:.0f}", **client}
+    bus = KafkaBus(client, embedded=found.embedded, patience=patience)
     redis = open_redis(found.redis)
     fleet = Fleet(
         bus=bus,

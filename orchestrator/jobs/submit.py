@@ -194,6 +194,7 @@ async def write(fleet: Fleet, outputs: Sequence[Outgoing]) -> None:
         Unavailable: the broker can't be reached.
         TooLarge: a record is over the cap.
     """
+    await fleet.bus.partition_counts([])  # reports an unreachable broker long before a write times out
     producer = fleet.bus.producer(SOURCE)
     try:
         await producer.write(outputs)

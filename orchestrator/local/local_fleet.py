@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.fleet.connection import (
     find_redactor,
     kafka_settings,
 )
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import DATA_NAME, Settings
 from codeconvoy.orchestrator.local.service_choice import Force, ServicePaths, choose_broker, choose_redis
 from codeconvoy.orchestrator.local.services import KAFKA_POM, end_services_left_over
@@ -28,6 +29,7 @@ from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.start_check import check_models
@@ -155,6 +157,17 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     )
     stack.enter_context(connection_file(settings.data, connection))
     return connection
+
+
+async def wait_for_leaders(fleet: Fleet) -> None:
+    """Wait until the broker serves every partition. It lists new topics long before it does.
+
+    Raises:
+        Unavailable: a partition still has no leader after a minute.
+    """
+    counts = await fleet.bus.partition_counts([one.name for one in fleet.topics.settings(fleet.all_roles())])
+    partitions = [TopicPartition(topic, number) for topic, count in counts.items() for number in range(count)]
+    await fleet.bus.reader().ends(partitions)
 
 
 def settings_at(settings: Settings, connection: Connection) -> Settings:

@@ -4,6 +4,7 @@ Every service has an address, `start()` (waits until it answers, or raises Unava
 reason) and `stop()`. `service_choice.py` picks among them.
 """
 
+import logging
 import os
 import re
 import shutil
@@ -24,9 +25,13 @@ from confluent_kafka.admin import AdminClient
 from codeconvoy.orchestrator.local.daemons import READY_SECONDS, Daemon, end_left_over, free_ports
 from codeconvoy.schemas.errors import Unavailable
 
+logger = logging.getLogger(__name__)
+
 JAVA_AT_LEAST = 17
 _MAVEN_SECONDS = 300.0
-_FORMAT_SECONDS = _STOP_SECONDS = 60.0
+_STOP_SECONDS = 60.0
+_JAVA_SECONDS = 240.0
+"""For Java to start a broker or a tool: seconds on an idle machine, minutes on an overloaded one."""
 _DOCKER_INFO_SECONDS = 4.0
 _COMPOSE_SECONDS = 300.0
 _KAFKA_CONTAINER_PORT = 9094
@@ -152,7 +157,7 @@ def kafka_jars(cache: Path, pom: Path = KAFKA_POM) -> Path:
 
 def _java_build() -> str:
     """What the `java` on the PATH prints about itself; empty when there is none."""
-    return _output(["java", "-version"], 20.0) or ""
+    return _output(["java", "-version"], _JAVA_SECONDS) or ""
 
 
 def java_version(build: str | None = None) -> int:
@@ -199,7 +204,7 @@ class LocalKafka:
         argv = [*java, log4j, "kafka.Kafka", str(self._server)]
         self._daemon = Daemon("Local Kafka", argv, data / _KAFKA_LOG)
 
-    def start(self, seconds: float = READY_SECONDS) -> None:
+    def start(self, seconds: float = _JAVA_SECONDS) -> None:
         """Format the data directory unless it has been, start, and wait until it lists topics.
 
         Raises:
@@ -245,7 +250,11 @@ class LocalKafka:
         archive = f"-XX:SharedArchiveFile={self._archive}"
         tool = ["java", *_JVM, archive, "-cp", self._classpath, "kafka.tools.StorageTool", "format"]
         argv = [*tool, "-c", str(self._server), *self._format_options]
-        done = subprocess.run(argv, capture_output=True, timeout=_FORMAT_SECONDS)
+        try:
+            done = subprocess.run(argv, capture_output=True, timeout=_JAVA_SECONDS)
+        except subprocess.TimeoutExpired as late:
+            reason = f"formatting {self.data} took more than {late.timeout:.0f} s"
+            raise Unavailable("Local Kafka", reason, "Try again when the machine is less busy") from late
         if done.returncode:
             reason = (done.stdout + done.stderr).decode(errors="replace")[-1_000:]
             raise Unavailable("Local Kafka", f"formatting {self.data} failed", reason)
@@ -378,7 +387,8 @@ class _ComposeService:
 
     def stop(self) -> None:
         """Stop the container; its volume stays."""
-        subprocess.run([*self._compose, "stop", self._service], capture_output=True, timeout=_COMPOSE_SECONDS)
+        if _output([*self._compose, "stop", self._service], _COMPOSE_SECONDS) is None:
+            logger.warning("Docker did not stop the service %r", self._service)
 
 
 class DockerKafka(_ComposeService):

@@ -1,14 +1,16 @@
 """Lists and deletes groups and topics of a Kafka broker, for operators."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
-from typing import Any
+from typing import Any, TypeVar
 
 from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.bus.kafka.client import DENIED, admin_settings, persist
+
+T = TypeVar("T")
 
 SECONDS = 10.0
 Describe = Callable[[AdminClient], Mapping[str, "Future[Any]"]]
@@ -21,18 +23,22 @@ class BrokerAdmin:
         """`settings` are those of `KafkaBus`."""
         self._settings, self._seconds = admin_settings(settings), seconds
 
-    def _client(self) -> AdminClient:
-        """One for each question, and connected. A question about a group that is asked of one that is just
-        connecting may be lost; and once one was not answered in time, its client aborts the whole process
-        when the group's coordinator can be reached (librdkafka 2.16.1, its issue 4605)."""
-        client = AdminClient(self._settings)
-        self._topics(client)
-        return client
+    def _ask(self, question: Callable[[AdminClient], T]) -> T:
+        """Ask the broker, again after a retriable error, each time with a new client that is connected.
 
-    def _topics(self, client: AdminClient) -> Iterable[str]:
+        A question about a group that is asked of a client that is just connecting may be lost; and once one
+        was not answered in time, its client aborts the whole process when the group's coordinator can be
+        reached (librdkafka 2.16.1, its issue 4605).
+        """
+
+        def attempt() -> T:
+            client = AdminClient(self._settings)
+            client.list_topics(timeout=self._seconds)
+            return question(client)
+
         try:
-            return client.list_topics(timeout=self._seconds).topics
-        except KafkaException as error:
+            return persist(attempt, self._seconds)
+        except (KafkaException, TimeoutError) as error:
             raise _unavailable(error) from error
 
     def members(self, groups: Sequence[str]) -> Mapping[str, int]:
@@ -41,9 +47,12 @@ class BrokerAdmin:
         Raises:
             Unavailable: the broker does not answer, or can't tell (the embedded one).
         """
-        client = self._client()
-        futures = client.describe_consumer_groups(list(groups), request_timeout=self._seconds)
-        return {group: len(self._result(future).members) for group, future in futures.items()}
+
+        def ask(client: AdminClient) -> Mapping[str, int]:
+            futures = client.describe_consumer_groups(list(groups), request_timeout=self._seconds)
+            return {group: len(self._result(future).members) for group, future in futures.items()}
+
+        return self._ask(ask)
 
     def allowed_on_topics(self, topics: Sequence[str]) -> Mapping[str, frozenset[str]]:
         """What this user may do with each topic that exists, by Kafka's names in capitals. Nothing, if the
@@ -65,11 +74,11 @@ class BrokerAdmin:
         return {"include_authorized_operations": True, "request_timeout": self._seconds}
 
     def _allowed(self, describe: Describe) -> Mapping[str, frozenset[str]]:
-        def ask() -> Mapping[str, frozenset[str]]:
-            found, client = {}, self._client()
+        def ask(client: AdminClient) -> Mapping[str, frozenset[str]]:
+            found = {}
             for name, future in describe(client).items():
                 try:
-                    operations = future.result(self._seconds + 5).authorized_operations or ()
+                    operations = self._result(future).authorized_operations or ()
                 except KafkaException as error:
                     if (code := error.args[0].code()) == KafkaError.UNKNOWN_TOPIC_OR_PART:
                         continue
@@ -79,10 +88,7 @@ class BrokerAdmin:
                 found[name] = frozenset(operation.name for operation in operations)
             return found
 
-        try:
-            return persist(ask, self._seconds)  # a new broker has no coordinator of groups for a moment
-        except (KafkaException, TimeoutError) as error:
-            raise _unavailable(error) from error
+        return self._ask(ask)
 
     def settings(self, topics: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
         """The settings of topics, without those that this user may not read.
@@ -90,20 +96,16 @@ class BrokerAdmin:
         Raises:
             Unavailable: the broker does not answer.
         """
-        if not topics:
-            return {}
-        client = self._client()
-        asked = [ConfigResource(ConfigResource.Type.TOPIC, name) for name in topics]
-        found = {}
-        for resource, future in client.describe_configs(asked, request_timeout=self._seconds).items():
-            try:
-                entries = future.result(self._seconds + 5)
-            except KafkaException as error:
-                if error.args[0].code() in DENIED:
-                    continue
-                raise _unavailable(error) from error
-            found[resource.name] = {name: str(entry.value) for name, entry in entries.items()}
-        return found
+
+        def ask(client: AdminClient) -> Mapping[str, Mapping[str, str]]:
+            asked = [ConfigResource(ConfigResource.Type.TOPIC, name) for name in topics]
+            return {
+                resource.name: {name: str(entry.value) for name, entry in entries.items()}
+                for resource, future in client.describe_configs(asked, request_timeout=self._seconds).items()
+                if (entries := self._result(future, *DENIED)) is not None
+            }
+
+        return self._ask(ask) if topics else {}
 
     def topics(self, prefix: str) -> Sequence[str]:
         """The topics whose names start so, sorted.
@@ -111,7 +113,7 @@ class BrokerAdmin:
         Raises:
             Unavailable: the broker does not answer.
         """
-        names = self._topics(AdminClient(self._settings))
+        names = self._ask(lambda client: client.list_topics(timeout=self._seconds).topics)
         return sorted(name for name in names if name.startswith(prefix))
 
     def groups(self, prefix: str) -> Sequence[str]:
@@ -120,8 +122,9 @@ class BrokerAdmin:
         Raises:
             Unavailable: the broker does not answer.
         """
-        client = self._client()
-        found = self._result(client.list_consumer_groups(request_timeout=self._seconds))
+        found = self._ask(
+            lambda client: self._result(client.list_consumer_groups(request_timeout=self._seconds))
+        )
         return sorted(group.group_id for group in found.valid if group.group_id.startswith(prefix))
 
     def delete(self, topics: Sequence[str], groups: Sequence[str]) -> None:
@@ -131,7 +134,9 @@ class BrokerAdmin:
         Raises:
             Unavailable: the broker does not answer, or refuses.
         """
-        client = self._client()
+        self._ask(lambda client: self._delete(client, topics, groups))
+
+    def _delete(self, client: AdminClient, topics: Sequence[str], groups: Sequence[str]) -> None:
         if topics:
             for future in client.delete_topics(list(topics), request_timeout=self._seconds).values():
                 self._result(future, KafkaError.UNKNOWN_TOPIC_OR_PART)
@@ -139,14 +144,14 @@ class BrokerAdmin:
             for future in client.delete_consumer_groups(list(groups), request_timeout=self._seconds).values():
                 self._result(future, KafkaError.GROUP_ID_NOT_FOUND)
 
-    def _result(self, future: "Future[Any]", ignored: int | None = None) -> Any:
-        """The broker's answer; None if it is the error with the code `ignored`."""
+    def _result(self, future: "Future[Any]", *ignored: int) -> Any:
+        """The broker's answer; None if it is an error with one of the `ignored` codes."""
         try:
             return future.result(self._seconds + 5)
-        except (KafkaException, TimeoutError) as error:
-            if isinstance(error, KafkaException) and error.args[0].code() == ignored:
+        except KafkaException as error:
+            if error.args[0].code() in ignored:
                 return None
-            raise _unavailable(error) from error
+            raise
 
 
 def _unavailable(error: Exception) -> Unavailable:

@@ -61,7 +61,10 @@ def test_what_correctness_rests_on_is_not_overridden() -> None:
     assert SETTINGS["producer"]()["acks"] == "all"
 
 
-@pytest.mark.parametrize("code", [KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.UNKNOWN_TOPIC_OR_PART])
+@pytest.mark.parametrize(
+    "code",
+    [KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError.UNKNOWN_LEADER_EPOCH],
+)
 def test_a_new_topic_may_take_a_while_until_it_is_led(code: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine `convoy run` gave up after ten seconds."""
     now = 0.0
@@ -71,7 +74,7 @@ def test_a_new_topic_may_take_a_while_until_it_is_led(code: int, monkeypatch: py
         now += seconds
 
     def look(*_: object, **__: object) -> tuple[int, int]:
-        if now < 20:
+        if now < 45:
             raise KafkaException(KafkaError(code))
         return 0, 7
 
@@ -110,6 +113,33 @@ def test_a_broker_that_is_only_slow_is_asked_again(reason: str, patience: float,
             complaints.ask(client, ask)
     else:
         assert complaints.ask(client, ask) == "an answer"
+
+
+def failure(code):
+    return KafkaException(KafkaError(code))
+
+
+def test_an_answer_of_the_broker_is_not_reported_as_an_earlier_connection_error():
+    complaints = kafka_client.Complaints(GIVEN)
+    complaints(KafkaError(KafkaError._TRANSPORT, "Connection refused"))
+    with pytest.raises(Unavailable, match="Policy violation"):
+        complaints.ask(Mock(), Mock(side_effect=[failure(KafkaError.POLICY_VIOLATION)]))
+
+
+def test_a_broker_that_has_answered_before_is_asked_again_after_a_lost_connection():
+    complaints = kafka_client.Complaints(GIVEN)
+    complaints.ask(Mock(), Mock())
+    complaints(KafkaError(KafkaError._TRANSPORT, "Connection refused"))
+    assert complaints.ask(Mock(), Mock(side_effect=[failure(KafkaError._TRANSPORT), 7])) == 7
+
+
+def test_creating_a_topic_is_retried():
+    created = Mock(result=Mock(side_effect=[failure(KafkaError.NOT_CONTROLLER), None]))
+    listings = [Mock(topics={}), Mock(topics={"t": Mock(partitions=[0])})]
+    bus = KafkaBus(GIVEN)
+    bus._admin = Mock(create_topics=Mock(return_value={"t": created}), list_topics=Mock(side_effect=listings))
+    asyncio.run(bus.create_topics({"t": {}}, 1))
+    assert bus._admin.create_topics.call_count == 2
 
 
 def test_a_header_whose_name_is_not_utf_8_harms_nobody() -> None:

@@ -13,8 +13,8 @@ from confluent_kafka.cimpl import NewTopic
 from typing_extensions import override
 
 from codeconvoy.workers.bus.kafka.client import (
-    DENIED,
     PATIENCE_SECONDS,
+    RETRY_SECONDS,
     Complaints,
     admin_settings,
     consumer_settings,
@@ -23,6 +23,7 @@ from codeconvoy.workers.bus.kafka.client import (
 from codeconvoy.workers.bus.kafka.consumer import KafkaConsumer
 from codeconvoy.workers.bus.kafka.producer import KafkaProducer
 from codeconvoy.workers.bus.kafka.reader import KafkaReader
+from codeconvoy.workers.bus.kafka.retriable import is_retriable
 from codeconvoy.workers.bus.protocol import Bus, RebalanceListener
 
 _METADATA_SECONDS = 5.0
@@ -121,22 +122,31 @@ class KafkaBus(Bus):
         for name in missing if self._embedded else ():
             self._list_topics(name)  # asking for it creates it
         if missing and not self._embedded:
-            new = [NewTopic(name, num_partitions=partitions, config=dict(missing[name])) for name in missing]
-            for name, created in self._client().create_topics(new, request_timeout=_CREATE_SECONDS).items():
-                try:
-                    created.result()
-                except KafkaException as error:
-                    # Another process of the fleet may have been faster.
-                    if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
-                        about = f"creating topic {name}"
-                        raise self._complaints.unavailable(error.args[0], about) from error
+            left = dict(missing)
+            self._complaints.ask(
+                self._client(), lambda: self._create_left(left, partitions), "creating topics"
+            )
         self._await_topics(list(missing))
 
+    def _create_left(self, left: dict[str, Mapping[str, str]], partitions: int) -> None:
+        """Create topics, and remove from `left` those that exist afterwards."""
+        new = [NewTopic(name, num_partitions=partitions, config=dict(left[name])) for name in left]
+        for name, created in self._client().create_topics(new, request_timeout=_CREATE_SECONDS).items():
+            try:
+                created.result()
+            except KafkaException as error:
+                if is_retriable(error.args[0]):
+                    raise
+                # Another process of the fleet, or an earlier attempt, may have created it.
+                if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+                    raise self._complaints.unavailable(error.args[0], f"creating topic {name}") from error
+            del left[name]
+
     def _await_topics(self, names: Sequence[str]) -> None:
-        deadline = time.monotonic() + _CREATE_SECONDS
+        deadline = time.monotonic() + RETRY_SECONDS
         while len(found := self._partition_counts(names)) < len(names):
             for name in set(names) - set(found):
                 error = self._list_topics(name)[name].error
-                if error is not None and (error.code() in DENIED or time.monotonic() > deadline):
+                if error is not None and (not is_retriable(error) or time.monotonic() > deadline):
                     raise self._complaints.unavailable(error, f"topic {name}")
             time.sleep(_POLL_SECONDS)

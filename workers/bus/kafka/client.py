@@ -6,7 +6,7 @@ import queue
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import copy_context
@@ -20,6 +20,7 @@ from confluent_kafka.admin import AdminClient
 
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.topics import MAX_LETTER_BYTES, PARTITIONER
+from codeconvoy.workers.bus.kafka.retriable import UNANSWERED, is_retriable
 from codeconvoy.workers.bus.limits import key_text
 from codeconvoy.workers.bus.protocol import Committed, Record, TopicPartition
 
@@ -28,12 +29,12 @@ Settings = dict[str, Any]
 
 _LOG = logging.getLogger(__name__)
 
-_RETRY_SECONDS = 0.05
+_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.05, 0.5
 _LEADERS_SECONDS = 1.0
 PATIENCE_SECONDS = 8.0
 """How long a broker may take to answer a command if nothing is known to be wrong with it."""
-_TOPIC_SECONDS = 30.0
-"""How long it may take to lead the partitions of a topic that was just created."""
+RETRY_SECONDS = 60.0
+"""How long retriable errors are retried. A busy broker needs most of it to lead a new fleet's partitions."""
 
 _ALL = {
     # After this, a new topic is found, and a new leader if nothing else tells of it (default: five minutes).
@@ -45,13 +46,6 @@ _ALL = {
     "reconnect.backoff.ms": 20,
     "logger": _LOG,
 }
-_LEADERLESS = (
-    KafkaError.NOT_LEADER_FOR_PARTITION,
-    KafkaError.LEADER_NOT_AVAILABLE,
-    KafkaError.FENCED_LEADER_EPOCH,  # the broker was restarted, and the client has not noticed yet
-    KafkaError._UNKNOWN_PARTITION,  # the broker was just started, and doesn't know its partitions yet
-)
-_UNANSWERED = (KafkaError._TIMED_OUT, KafkaError._TRANSPORT)
 DENIED = (
     KafkaError.TOPIC_AUTHORIZATION_FAILED,
     KafkaError.GROUP_AUTHORIZATION_FAILED,
@@ -143,6 +137,7 @@ class Complaints:
     def __init__(self, settings: Mapping[str, Any], patience: float = PATIENCE_SECONDS) -> None:
         self._servers, self._patience = settings.get("bootstrap.servers"), patience
         self._reason = ""
+        self._was_answered = False
 
     def __call__(self, error: KafkaError) -> None:
         """Note what `error_cb` is told."""
@@ -150,33 +145,46 @@ class Complaints:
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self._reason = error.str()
 
-    def ask(self, client: AdminClient | Consumer, question: Callable[[], T]) -> T:
+    def ask(self, client: AdminClient | Consumer, question: Callable[[], T], about: str = "") -> T:
         """Ask the broker a question through this client.
 
-        A broker that does not answer is asked again for `patience` seconds if nothing is known to be wrong
-        with it. One that does not know a new topic yet is asked again for 30 s.
+        Retriable errors are retried for `RETRY_SECONDS`, unless the broker seems to be unreachable.
 
         Raises:
-            Unavailable: the broker can't be reached, or does not answer.
+            Unavailable: the broker can't be reached, does not answer, or refuses.
         """
-        patient_until = time.monotonic() + self._patience
+        began = time.monotonic()
 
         def answer() -> T:
             try:
                 found = question()
             except KafkaException as error:
+                if error.args[0].code() not in UNANSWERED:
+                    self._note_answer(client)
+                    raise
                 client.poll(0.0)  # serves error_cb
-                is_over = self._reason or time.monotonic() > patient_until
-                if is_over and error.args[0].code() in _UNANSWERED:
-                    raise self.unavailable(error.args[0]) from error
+                if time.monotonic() - began >= self._silence_limit():
+                    raise self.unavailable(error.args[0], about) from error
                 raise
-            self._reason = ""
+            self._note_answer(client)
             return found
 
         try:
-            return persist(answer, _TOPIC_SECONDS, (*_UNANSWERED, KafkaError.UNKNOWN_TOPIC_OR_PART))
+            return persist(answer, RETRY_SECONDS)
         except KafkaException as error:
-            raise self.unavailable(error.args[0]) from error
+            raise self.unavailable(error.args[0], about) from error
+
+    def _note_answer(self, client: AdminClient | Consumer) -> None:
+        """Forget connection errors from before an answer, also those that the client has not reported yet."""
+        client.poll(0.0)
+        self._reason, self._was_answered = "", True
+
+    def _silence_limit(self) -> float:
+        """Seconds until a silent broker is given up. If it has answered before, address and credentials are
+        right: it is busy, or the client is about to reconnect."""
+        if self._was_answered:
+            return PATIENCE_SECONDS if self._reason else RETRY_SECONDS
+        return 0.0 if self._reason else self._patience
 
     def unavailable(self, error: KafkaError, about: str = "") -> Unavailable:
         """The error to raise when the broker did not answer, or refused. `about` names what was asked for."""
@@ -184,29 +192,36 @@ class Complaints:
         if error.code() in DENIED:
             remedy = "Grant the right: `convoy acl` lists what each process needs"
             return Unavailable(service, f"{about or 'this user'}: {error.str()}", remedy)
+        reason = f"{about}: {error.str()}".removeprefix(": ")
+        if error.code() not in UNANSWERED:
+            return Unavailable(service, reason, "See the broker's log, and `convoy doctor`")
         remedy = "Check the address, the credentials and that the broker runs"
-        return Unavailable(service, self._reason or f"{about}: {error.str()}".removeprefix(": "), remedy)
+        return Unavailable(service, self._reason or reason, remedy)
 
 
-def persist(call: Callable[[], T], seconds: float, also: Collection[int] = ()) -> T:
-    """Make a resumable call until it succeeds, fails for good, or `seconds` are over. `also` are codes of
-    errors that pass, besides those that always do.
+def persist(call: Callable[[], T], seconds: float) -> T:
+    """Repeat a call until it succeeds, its error is not retriable, or `seconds` are over.
 
     Raises:
         KafkaException: the last failure.
     """
-    deadline = time.monotonic() + seconds
+    deadline, backoff = time.monotonic() + seconds, _BACKOFF_SECONDS
     while True:
         try:
             return call()
         except KafkaException as error:
-            problem = error.args[0]
-            # A conflict with another call of the same client is called retriable, but would stay.
-            passing = problem.retriable() and problem.code() != KafkaError._CONFLICT
-            passing = passing or problem.code() in (*_LEADERLESS, *also)
-            if not passing or time.monotonic() > deadline:
+            if not is_retriable(error.args[0]) or time.monotonic() > deadline:
                 raise
-            time.sleep(_RETRY_SECONDS)
+        time.sleep(backoff)
+        backoff = min(1.5 * backoff, _MAX_BACKOFF_SECONDS)
+
+
+def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:
+    """Return the partitions of an answer, or raise the first error among them as a KafkaException."""
+    for partition in partitions:
+        if partition.error is not None:
+            raise KafkaException(partition.error)
+    return partitions
 
 
 def as_bus_error(error: KafkaError) -> BusError:

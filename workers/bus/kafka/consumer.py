@@ -30,7 +30,9 @@ from codeconvoy.workers.bus.kafka.client import (
     as_record,
     from_kafka,
     persist,
+    raise_errors,
 )
+from codeconvoy.workers.bus.kafka.retriable import is_retriable
 from codeconvoy.workers.bus.limits import check_limits
 from codeconvoy.workers.bus.protocol import (
     Committed,
@@ -46,23 +48,12 @@ _IDLE_SECONDS = 1.0
 """Without records, until a consumer is idle."""
 _COMMITTED_SECONDS = 45.0
 """For a coordinator that is moving, or away for a moment."""
-_AWAY = (KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError._WAIT_COORD)
 _RESET_SECONDS = 5.0
 _LEAVE_SECONDS = 5.0
 _LEFT_OVER = 1_000
 """Records that nobody reads any more, at a time."""
 _RETURN_SECONDS = 10.0
 """In the group again, a member has the partitions by then that were kept for it."""
-_NOT_FATAL = frozenset(
-    (
-        KafkaError._MAX_POLL_EXCEEDED,  # `lost` is called, and the next poll joins again
-        KafkaError.UNKNOWN_TOPIC_OR_PART,  # a subscribed topic may be created later
-        KafkaError._UNKNOWN_TOPIC,
-        KafkaError._TRANSPORT,
-        KafkaError._ALL_BROKERS_DOWN,
-        KafkaError._TIMED_OUT,
-    )
-)
 _MOVED_ON = (
     KafkaError.ILLEGAL_GENERATION,
     KafkaError.UNKNOWN_MEMBER_ID,
@@ -229,7 +220,8 @@ class KafkaConsumer(Consumer):
                 self._held.append(record)
 
     def _note_error(self, error: KafkaError, message: Message) -> None:
-        if error.fatal() or not (error.code() in _NOT_FATAL or error.retriable()):
+        # After _MAX_POLL_EXCEEDED `lost` is called, and the next poll joins the group again.
+        if not is_retriable(error) and error.code() != KafkaError._MAX_POLL_EXCEEDED:
             at = f" ({message.topic()}-{message.partition()})" if message.topic() else ""
             found = as_bus_error(error)
             self._failure = type(found)(f"{found}{at}")
@@ -399,12 +391,9 @@ class KafkaConsumer(Consumer):
             return {}
         try:
             ask = partial(self._consumer.committed, partitions, timeout=5.0)
-            found = persist(ask, _COMMITTED_SECONDS, _AWAY)
+            found = persist(lambda: raise_errors(ask()), _COMMITTED_SECONDS)
         except KafkaException as error:
             raise as_bus_error(error.args[0]) from error
-        for one in found:
-            if one.error is not None:
-                raise as_bus_error(one.error)
         return {
             from_kafka(one): Committed(one.offset, one.metadata or "") if one.offset >= 0 else None
             for one in found

@@ -1,7 +1,8 @@
 """A producer on Kafka.
 
 An idempotent producer that waits for all replicas in sync. Each record is acknowledged, or reported as not
-acknowledged after ten seconds. Delivery reports come on a thread of its own.
+acknowledged after `delivery.timeout.ms`, during which librdkafka retries it. Delivery reports come on a
+thread of its own.
 """
 
 import asyncio

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message
+from confluent_kafka import Consumer, KafkaError, Message
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError
@@ -17,8 +17,10 @@ from codeconvoy.workers.bus.kafka.client import (
     as_kafka,
     as_record,
     find_leaders,
+    raise_errors,
     reader_settings,
 )
+from codeconvoy.workers.bus.kafka.retriable import is_retriable
 from codeconvoy.workers.bus.protocol import Reader, Record, TopicPartition
 
 _SLICE_SECONDS = 0.05
@@ -73,7 +75,7 @@ class KafkaReader(Reader):
     ) -> Sequence[Record]:
         """
         Raises:
-            BusError: the offset is not on the log (any more), or the partition does not exist.
+            BusError: the offset is not on the log (any more).
         """
         try:
             return await self._owner.run(partial(self._read, partition, offset, max_records, timeout))
@@ -117,10 +119,7 @@ class KafkaReader(Reader):
             self._find_leaders(self._ends, topic)
 
         def ask() -> Mapping[TopicPartition, int]:
-            found = self._ends.offsets_for_times(asked, timeout=_CALL_SECONDS)
-            for each in found:
-                if each.error is not None:
-                    raise KafkaException(each.error)
+            found = raise_errors(self._ends.offsets_for_times(asked, timeout=_CALL_SECONDS))
             return {at: each.offset for at, each in zip(partitions, found, strict=True)}
 
         return self._complaints.ask(self._ends, ask)
@@ -143,7 +142,7 @@ class KafkaReader(Reader):
         for message in messages:
             if (error := message.error()) is None:
                 records.append(as_record(message))
-            elif not error.retriable() and error.code() != KafkaError.GROUP_AUTHORIZATION_FAILED:
+            elif not is_retriable(error) and error.code() != KafkaError.GROUP_AUTHORIZATION_FAILED:
                 # The client looks for the coordinator of a group that it never joins.
                 self._at = None
                 raise BusError(f"{partition} at {offset}: {as_bus_error(error)}")

@@ -80,6 +80,8 @@ def on_imported(step: Step, result: Imported) -> None:
             skipped=before.skipped + result.skipped,
         )
     step.change(imported=result)
+    if step.spec.retry.since >= 0:
+        step.change(since=step.spec.retry.since)
     if step.job.ends_as is not None:
         return
     if step.spec.planner and step.job.planned is None:

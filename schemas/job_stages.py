@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 import msgspec
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.job_spec import TaskKind, TaskSpec
+from codeconvoy.schemas.job_spec import RetriedTask, TaskKind, TaskSpec
 from codeconvoy.schemas.job_state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job_step import Step, more
 from codeconvoy.schemas.job_tests import MAX_CAUSE_CHARS
@@ -31,6 +31,8 @@ GOAL = "goal"
 is judged by the job's check."""
 MAX_OBSTACLES = 20
 """Causes that keep tests from running, of which a job counts the runs."""
+_NEW = RetriedTask(index=-1)
+"""A task that no earlier job has worked on."""
 
 
 def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) -> None:
@@ -41,10 +43,12 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
         specs: the tasks of the first stage.
         files: what is there already.
     """
-    edits: dict[str, list[TaskSpec]] = {}
+    retried = {task.index: task for task in step.spec.retry.tasks}
+    edits: dict[str, list[tuple[TaskSpec, RetriedTask]]] = {}
     for number, spec in enumerate(specs, 1):
         if spec.kind is TaskKind.EDIT:
-            edits.setdefault(spec.path or f"{GOAL} {number}", []).append(spec)
+            earlier = retried.get(number - 1, _NEW)
+            edits.setdefault(spec.path or f"{GOAL} {number}", []).append((spec, earlier))
     for unit_id, of_unit in edits.items():
         _start_edits(step, unit_id, of_unit, files)
     for number, spec in enumerate(specs, 1):
@@ -52,8 +56,11 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
             unit_id = f"{spec.path}#{spec.role}"
             if unit_id in step.units:
                 unit_id += f" {number}"
-            unit = _unit(step, unit_id, spec.path, files)
-            _write_tests(step, msgspec.structs.replace(unit, is_test=True), spec.role, spec.goal)
+            unit = msgspec.structs.replace(_unit(step, unit_id, spec.path, files), is_test=True)
+            if retried.get(number - 1, _NEW).is_done:
+                _end(step, unit, Stage.DONE)
+            else:
+                _write_tests(step, unit, spec.role, spec.goal)
 
 
 def _unit(step: Step, unit_id: str, path: str, files: frozenset[str]) -> Unit:
@@ -67,16 +74,28 @@ def _unit(step: Step, unit_id: str, path: str, files: frozenset[str]) -> Unit:
     )
 
 
-def _start_edits(step: Step, unit_id: str, specs: list[TaskSpec], files: frozenset[str]) -> None:
-    path = specs[0].path
+def _start_edits(
+    step: Step, unit_id: str, specs: list[tuple[TaskSpec, RetriedTask]], files: frozenset[str]
+) -> None:
+    path = specs[0][0].path
     authors = tuple(
-        ids.task_id(step.job.job_id, "edit", spec.role, unit_id, number) for number, spec in enumerate(specs)
+        ids.task_id(step.job.job_id, "edit", spec.role, unit_id, number)
+        for number, (spec, _) in enumerate(specs)
     )
-    for task_id, spec in zip(authors, specs, strict=True):
-        work = EditWork(also=spec.also, writes=spec.writes, prepare=step.spec.prepare)
-        step.send(task_id, spec.role, path, work, unit=unit_id, goal=spec.goal, reads=spec.reads)
+    for task_id, (spec, earlier) in zip(authors, specs, strict=True):
+        work = EditWork(
+            also=spec.also,
+            writes=spec.writes,
+            prepare=step.spec.prepare,
+            feedback=(earlier.feedback,) if earlier.feedback else (),
+            continues=earlier.continues,
+        )
+        step.send(
+            task_id, spec.role, path, work, unit=unit_id, goal=spec.goal, reads=spec.reads, earlier=earlier
+        )
     unit = _unit(step, unit_id, path, files) if path else Unit(unit_id=unit_id, path="", stage=Stage.GENERATE)
     step.put_unit(unit, authors=authors, tasks=authors)
+    advance(step, unit_id)  # all its authors may have finished in an earlier job
 
 
 def advance(step: Step, unit_id: str) -> None:
@@ -312,6 +331,8 @@ def _drop_tests(step: Step, unit: Unit, cause: str) -> None:
 
 def _take_out(step: Step, unit: Unit, tasks: tuple[str, ...], paths: tuple[str, ...], reason: str) -> None:
     task_id = ids.task_id(step.job.job_id, "revert", GIT_ROLE, unit.unit_id, unit.visits + 1)
+    works = [step.tasks[one].task.work for one in tasks]
+    tasks += tuple(one for work in works if isinstance(work, EditWork) for one in work.continues)
     work = RevertWork(job_id=step.job.job_id, paths=paths, reason=reason, tasks=tasks)
     step.send(task_id, GIT_ROLE, paths[0], work, unit=unit.unit_id)
     _enter(step, unit, Stage.REVERT, task_id, reason=reason)

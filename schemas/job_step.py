@@ -11,7 +11,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.delay_causes import noted
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
-from codeconvoy.schemas.job_spec import JobSpec, StrategyOverride
+from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.job_state import (
     MERGE_ROLE,
     NEVER,
@@ -167,8 +167,9 @@ class Step:
         unit: str = "",
         goal: str = "",
         reads: tuple[str, ...] = (),
+        earlier: RetriedTask | None = None,
     ) -> None:
-        """Dispatch the first round of a task."""
+        """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec, goal = self.spec, goal or self.spec.goal
         terms = Terms(
             consistency=spec.consistency,
@@ -196,6 +197,11 @@ class Step:
             work=work,
         )
         state = self._with_last_round(TaskState(task=task, unit=unit, deadline=self.no_deadline_yet))
+        if earlier is not None:
+            state = msgspec.structs.replace(state, changed=earlier.changed)
+            if earlier.is_done:
+                self.move(state, Happening.LANDED, change=self.job.change)
+                return
         self.put_task(state)
         self.commands.append(Dispatch(state.task))
 

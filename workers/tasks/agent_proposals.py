@@ -1,6 +1,7 @@
 """Makes a proposal of what an agent answers."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from posixpath import basename
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
@@ -11,7 +12,9 @@ from codeconvoy.schemas.results import Planned, Result, Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, PlanWork, ReviewWork, TestWork
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
 from codeconvoy.workers.agents.validators import writable
+from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.resolution.losses import is_repeated
+from codeconvoy.workers.resolution.object_store import file_entry, object_store
 
 MAX_COMMENTS = 50
 MAX_COMMENT_CHARS = 2_000
@@ -71,10 +74,13 @@ def _edits(context: Context, answer: Answer) -> Iterator[Edit]:
     for file in answer.files:
         if file.path not in allowed:
             raise AgentError(f"{file.path} is outside of the task")
+    scripts = _moved_scripts(shown, answer.files)
+    for file in answer.files:
         before = shown[file.path]
         if before.content == file.content or _was_made_before(context, file):
             continue
-        mode = before.entry.mode if before.entry is not None else Mode.FILE
+        new_mode = Mode.EXECUTABLE if file.path in scripts else Mode.FILE
+        mode = before.entry.mode if before.entry is not None else new_mode
         yield Edit(
             path=file.path,
             base=before.entry,
@@ -83,6 +89,31 @@ def _edits(context: Context, answer: Answer) -> Iterator[Edit]:
             content=file.content,
             strategies=strategies_for(context.task.overrides, file.path),
         )
+
+
+def _moved_scripts(shown: Mapping[str, SeenFile], files: Sequence[FileEdit]) -> Collection[str]:
+    """Return the new paths of executable files that were moved. An answer has neither modes nor moves.
+
+    If a script has changed too much for git's detection of renames, its name or its `#!` line counts.
+    """
+    deleted = {one.path: entry for one in files if one.content is None and (entry := shown[one.path].entry)}
+    created = {
+        one.path: one.content for one in files if one.content is not None and not shown[one.path].entry
+    }
+    scripts = {path for path, entry in deleted.items() if entry.mode is Mode.EXECUTABLE}
+    if not scripts or not created:
+        return ()
+    with object_store() as store:
+        for content in (*created.values(), *(shown[path].content or b"" for path in deleted)):
+            store.add(content)
+        after = store.tree({path: file_entry(content) for path, content in created.items()})
+        renames = store.renames(store.tree(deleted), after)
+    unmatched = {basename(path) for path in scripts - set(renames.values())}
+    return {new for new, old in renames.items() if old in scripts} | {
+        path
+        for path in created.keys() - renames.keys()
+        if unmatched and (basename(path) in unmatched or created[path].startswith(b"#!"))
+    }
 
 
 def _was_made_before(context: Context, file: FileEdit) -> bool:

@@ -4,6 +4,9 @@ import msgspec
 
 from codeconvoy.schemas.job_spec import TaskSpec
 
+MAX_ANSWER_CHARS = 100_000
+"""The length of a coding agent's final message that is kept."""
+
 
 class _Result(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Base of all results: immutable, by keyword only."""

@@ -15,9 +15,10 @@ from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.projection.draft_parts import join_draft
 from codeconvoy.workers.tasks import coding_agent_tasks
 from codeconvoy.workers.tasks.coding_agent_tasks import CodingAgentTasks, run_and_keep
-from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
+from codeconvoy.workers.tasks.coding_agent_work import MAX_SESSION_BYTES, AgentWork, Tools
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from tests.support import contexts
 from tests.support.workspaces import edit
@@ -57,7 +58,7 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
     session.parent.mkdir(parents=True)
     session.write_bytes(b"y" * conversation)
     writer = ProposalWriter(None, results, CODEC.encode, "p", "r", "j", "w", lambda: 1)  # type: ignore[arg-type]
-    program: Any = SimpleNamespace(preset=presets()["claude-code"])
+    program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
     none: Any = None
     return Done(
         tools=Tools(program, "", none, writer, none, "a"),
@@ -87,13 +88,13 @@ def run(work: AgentWork, seconds: float = 60) -> Proposed:
     return asyncio.run(until_done())
 
 
-def test_a_draft_that_is_too_large_with_its_conversation_is_stored_without(tmp_path: Path) -> None:
+def test_a_draft_that_is_too_large_for_one_record_is_stored_whole(tmp_path: Path) -> None:
     results, proposed = Results(), made(5_000_000)
     assert run(done(tmp_path, results, proposed, 3_900_000)) == proposed
-    (draft,) = results.stored
-    assert draft.is_draft
+    draft = join_draft(results.stored)
+    assert len(results.stored) > 1 and draft.is_draft
     assert draft.proposal.payload == proposed
-    assert draft.session is None
+    assert len(draft.session.content) == 3_900_000
 
 
 def test_a_draft_waits_for_the_broker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,16 +115,14 @@ def test_a_draft_holds_no_secret_and_no_half_character(tmp_path: Path) -> None:
 def test_a_result_counts_though_its_draft_can_t_be_stored(tmp_path: Path) -> None:
     results, proposed = Results(failures=1_000_000), made()
     assert run(done(tmp_path, results, proposed), seconds=0) == proposed
-    too_large = made(9_000_000)
-    assert run(done(tmp_path / "other", results, too_large)) == too_large
     assert not results.stored
 
 
 def test_an_error_counts_though_its_draft_can_t_be_stored(tmp_path: Path) -> None:
-    work = done(tmp_path, Results(), made(9_000_000))
+    work = done(tmp_path, Results(failures=1_000_000), made())
     work.error = AgentError("out of luck")
     with pytest.raises(AgentError, match="out of luck"):
-        run(work)
+        run(work, seconds=0)
 
 
 @pytest.mark.parametrize("round_", [1, 2])
@@ -131,7 +130,7 @@ def test_a_restarted_worker_goes_on_from_edits_without_their_conversation(
     tmp_path: Path, round_: int
 ) -> None:
     results = Results()
-    work = done(tmp_path, results, made(), conversation=5_000_000)
+    work = done(tmp_path, results, made(), conversation=MAX_SESSION_BYTES + 1)
     run(work)
 
     async def draft(task_id: str) -> StoredResult:

@@ -147,15 +147,15 @@ class Checkout:
         entry = self._tree.files.get(path)
         return None if entry is None else self._tree.contents.read(entry.blob)
 
-    async def collect(self) -> Collected:
-        """What the program has made of the checkout until now.
+    async def collect(self, limit: int = MAX_PROPOSAL_BYTES) -> Collected:
+        """What the program has made of the checkout until now, with up to `limit` bytes of contents.
 
         Call it now and then while the program works: a later search hides that a file was opened by itself.
 
         Raises:
             AgentError: it has made too many files.
         """
-        return await asyncio.to_thread(self._collect)
+        return await asyncio.to_thread(self._collect, limit)
 
     async def move_to(self, number: int, *, with_markers: bool = False) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.
@@ -217,6 +217,10 @@ class Checkout:
         self._reads.watch(files)
         time.sleep(_TICK_SECONDS)  # whatever is read from now on has another time
 
+    def forget_files(self) -> None:
+        """Take what the program writes as it is: without a conversation it knows no older versions."""
+        self._replaced.clear()
+
     async def mark_conflicts(self) -> Mapping[str, str]:
         """Write conflict markers to the files that the program has made of an old version, if they can't be
         merged with the newer one. For a program that doesn't run: it is told, and what it writes then counts.
@@ -236,9 +240,9 @@ class Checkout:
                 del self._replaced[path]
         return listing
 
-    def _collect(self) -> Collected:
+    def _collect(self, limit: int) -> Collected:
         listing = self._list()
-        made = self._edits(listing)
+        made = self._edits(listing, limit)
         edited = {edit.path for edit in made.changes}
         reads = self._reads.single
         if not self._reads.are_recorded:
@@ -251,10 +255,10 @@ class Checkout:
             left_out=made.left_out,
         )
 
-    def _edits(self, listing: Listing) -> _Edits:
+    def _edits(self, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> _Edits:
         """The files that differ from the snapshot."""
         edits: list[FileChange] = []
-        left_out, conflicts, room = dict(listing.left_out), dict[str, str](), MAX_PROPOSAL_BYTES
+        left_out, conflicts = dict(listing.left_out), dict[str, str]()
         written: dict[str, bytes] = {}
         with Directory(self.path) as directory:
             # New files come last: they may be many, and nobody's work.
@@ -276,11 +280,11 @@ class Checkout:
                     merged = self._with_others(path, known, content)
                     if merged.refusal:
                         conflicts[path] = merged.refusal
-                        if merged.content == content or Mode.SYMLINK in (known.mode, _mode(about)):
+                        if merged.content == content or Mode.SYMLINK in (known.mode, mode_of(about)):
                             left_out[path] = merged.refusal
                             continue
                     content = merged.content
-                after = Entry(blob=blob_id(content), mode=_mode(about))
+                after = Entry(blob=blob_id(content), mode=mode_of(about))
                 # The log has the content of a file whose mode alone has changed.
                 length = 0 if known is not None and after.blob == known.blob else len(content)
                 if after == known:
@@ -435,7 +439,8 @@ def write_edits(path: Path, edits: Collection[FileChange]) -> None:
                 directory.write(edit.path, edit.content, mode=edit.after.mode)
 
 
-def _mode(about: os.stat_result) -> Mode:
+def mode_of(about: os.stat_result) -> Mode:
+    """Return the mode that git gives a file."""
     if stat.S_ISLNK(about.st_mode):
         return Mode.SYMLINK
     return Mode.EXECUTABLE if about.st_mode & stat.S_IXUSR else Mode.FILE

@@ -92,6 +92,8 @@ class Checkouts:
             known = {file.path: file.content for file in left.session.known}
             await asyncio.to_thread(checkout.recall_files, known)
         moved = await checkout.move_to(number, with_markers=True)
+        if left.session is None:
+            checkout.forget_files()
         held = {edit.path for edit in edits if not has_landed and has_conflict(edit.content or b"")}
         return checkout, {**dict.fromkeys(held, "it holds conflict markers"), **moved.conflicts}
 

@@ -11,6 +11,7 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.git.file_reader import FileReader
@@ -23,6 +24,7 @@ from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
+from codeconvoy.workers.tasks.coding_agent_drafts import latest_draft, task_ids
 from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
@@ -79,19 +81,37 @@ class CodingAgentTasks(Executor):
             raise AgentError(f"a coding agent can't do {type(task.work).__name__}")
         ends = asyncio.get_running_loop().time() + task.deadline_seconds
         former = await self._former(task)
+        try:
+            await self._tools.activities.write(task.task_id, Activity())
+            return await self._work(task, former, ends)
+        finally:
+            await self._tools.activities.clear(task.task_id)
+
+    async def _former(self, task: Task) -> StoredResult | None:
+        """Return the draft that the agent continues: of an earlier round or job, or of a stopped worker."""
+        if self._tools.program.starts_over:
+            return None
+        if earlier := task_ids(task)[1:]:
+            # A cancelled job ends before its agents have stopped and their drafts are stored.
+            await self._tools.activities.wait_until_ended(earlier)
+        return await latest_draft(self._records, task)
+
+    async def _work(self, task: Task, former: StoredResult | None, ends: float) -> Proposed:
+        """Continue a draft. A program that can't resolve its conflicts, such as a formatter, starts over."""
         async with AsyncExitStack() as stack:
             sandbox = await stack.enter_async_context(await self._sandbox(task))
             work = await self._begin(task, sandbox, former, stack)
-            return await run_and_keep(work, former, ends)
-
-    async def _former(self, task: Task) -> StoredResult | None:
-        """What the agent goes on from: an earlier round, or this one, which its worker has left.
-
-        Its edits count also if its conversation could not be kept. A program that can't go on with one does
-        the task again, on the newest snapshot.
-        """
-        has_memory = bool(self._tools.program.preset.resume)
-        return await self._records.draft(task.task_id) if has_memory else None
+            try:
+                return await run_and_keep(work, former, ends)
+            except AgentError as error:
+                if not (error.retryable and await work.should_start_over()):
+                    raise
+                logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
+        async with AsyncExitStack() as stack:
+            sandbox = await stack.enter_async_context(await self._sandbox(task))
+            work = await self._begin(task, sandbox, None, stack)
+            work.keeps_failure = False
+            return await run_and_keep(work, None, ends)
 
     async def _sandbox(self, task: Task) -> Sandbox:
         program = self._tools.program

@@ -5,8 +5,8 @@ session goes on with that. Whatever it has made is stored before its checkout go
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import msgspec
@@ -15,10 +15,11 @@ from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.job_step import strategies_for
-from codeconvoy.schemas.proposals import AgentSession, Carried, Edit, Judged, Proposed, StoredResult
+from codeconvoy.schemas.proposals import AgentSession, Carried, Edit, Judged, LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.coding import messages
+from codeconvoy.workers.agents.coding.commit_message import commit_message, title_of
 from codeconvoy.workers.agents.coding.judgement import (
     MAX_REASON_CHARS,
     Ended,
@@ -32,10 +33,12 @@ from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import Activity, Begun, RedisActivities
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn
+from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
 from codeconvoy.workers.checkouts.filtered import without_filtered
+from codeconvoy.workers.checkouts.own_commits import own_commit_messages
 from codeconvoy.workers.checkouts.preparation import Prepared
-from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.checkouts.update import FileChange, has_conflict
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.projection.protocol import Change, Workspaces
 from codeconvoy.workers.redact import BY_SHAPE, Redact
@@ -43,14 +46,17 @@ from codeconvoy.workers.resolution.validate import unreadable
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
+from codeconvoy.workers.tasks.coding_agent_drafts import MAX_DRAFT_BYTES, left_out_patches, task_ids
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
-from codeconvoy.workers.tasks.redact_results import redact_payload
+from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
 MAX_TURNS = 3
 """After so many that come to nothing good the task's round ends."""
-MAX_SESSION_BYTES = 4_000_000
+MAX_SESSION_BYTES = 32_000_000
 """A longer conversation is not kept: its agent begins a new one."""
+MAX_PURPOSES = 3
+"""Changes of one file that are explained to an agent, the latest ones."""
 READ_SECONDS = (0.5, 10.0)
 """First and longest pause before the workspace is read again."""
 KEY = "convoy"
@@ -106,6 +112,14 @@ class AgentWork:
     """What came of it, if it has succeeded."""
     known: Mapping[str, bytes] = field(default_factory=dict)
     """What the agent knows of files that others have changed."""
+    answer: str = ""
+    """The last message that the agent has marked as an answer."""
+    objection: str = ""
+    """The message about the last fault that was found in its edits."""
+    earlier_message: str = ""
+    """The commit message of the draft that it continues."""
+    keeps_failure: bool = True
+    """Whether its edits replace the stored draft even if it fails."""
 
     async def run(self, former: StoredResult | None) -> Proposed:
         """Do the task, or what is left to be done after an earlier round.
@@ -113,8 +127,8 @@ class AgentWork:
         Raises:
             AgentError: the agent could not do it.
         """
-        message = await self._resume(former) if former is not None else self._first()
-        title, reason = self.tools.program.preset.title, ""
+        message = await self._resume(former) if former is not None else self._start()
+        began_on = self.checkout.snapshot
         for _ in range(MAX_TURNS):
             ended = await self._turns(message)
             if failure := failure_of(self.tools.program.preset, ended):
@@ -124,6 +138,7 @@ class AgentWork:
             made = await asyncio.to_thread(without_filtered, made, self.checkout.tree)
             flaws = await asyncio.to_thread(self._flaws, made, conflicts)
             objection = objection_to(self.task, ended, made, flaws) or await self._failed_check(made)
+            self.objection = objection.message if objection else ""
             if objection is None:
                 # The agent's work is done: if this failed, it would be done again, and paid again.
                 self.proposed = await retry_while_unavailable(
@@ -132,8 +147,29 @@ class AgentWork:
                     f"proposing the work of task {self.task.task_id}",
                 )
                 return self.proposed
-            message, reason = objection.message, objection.reason
-        raise AgentError(f"{title}: {reason}", retryable=True)
+            message = "\n\n".join((objection.message, *await self._purposes(conflicts, began_on)))
+        assert objection is not None, "a turn without one ends the loop"
+        hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
+        reason = f"{self.tools.program.preset.title}: {objection.reason}{hint}"
+        raise AgentError(reason, retryable=not objection.is_final)
+
+    async def should_start_over(self) -> bool:
+        """Whether a program without conversations has left the conflict markers that it was given."""
+        if self.tools.program.preset.resume or self.calls.failure is not None or not self.conflicts:
+            return False
+        return any(has_conflict(edit.content or b"") for edit in (await self.checkout.collect()).edits)
+
+    async def _purposes(self, paths: Collection[str], since: int) -> Sequence[str]:
+        """Explain why others have changed these files. Not every agent can be notified while it runs."""
+        if not paths:
+            return ()
+        read = partial(self.tools.workspaces.changes, self.task.workspace, since, self.checkout.snapshot)
+        changes = await retry_while_unavailable(read, READ_SECONDS, "reading the workspace's changes")
+        purposes = changed_since(dict.fromkeys(paths, since), changes)
+        return [messages.moved_message(purposes)] if purposes else ()
+
+    def _start(self) -> str:
+        return "\n\n".join(filter(None, (self._first(), messages.start_over_message(self.task))))
 
     def _first(self) -> str:
         return messages.first_message(self.task, self.tools.instructions)
@@ -166,6 +202,7 @@ class AgentWork:
             ended = await turn.run(stdin)
             self.session_id = ended.progress.session or self.session_id
             self.summary = ended.progress.summary or self.summary
+            self.answer = ended.progress.answer.strip() or self.answer
             self.reported_usd = ended.progress.cost_usd or self.reported_usd
             if self.calls.failure is not None:
                 raise self.calls.failure
@@ -173,7 +210,7 @@ class AgentWork:
                 reason = f"nothing came from it for {program.stuck_seconds:.0f} s"
                 raise AgentError(f"{program.preset.title} is stuck: {reason}", retryable=True)
             if not turn.pending:
-                return ended
+                return replace(ended, progress=msgspec.structs.replace(ended.progress, answer=self.answer))
             self.interrupts += 1
             self.was_asked = turn.was_asked
             message = turn.pending
@@ -182,8 +219,8 @@ class AgentWork:
         """Start the program. Gives what it is told first, too."""
         program = self.tools.program
         can_resume = bool(self.session_id and program.preset.resume)
-        if not can_resume and message != self._first():
-            message = f"{self._first()}\n\n{message}"
+        if not can_resume and message != self._start():
+            message = f"{self._first()}\n\n{messages.CONTINUED}\n\n{message}"
         start = start_of(
             program.preset,
             PresetValues(
@@ -191,7 +228,7 @@ class AgentWork:
                 key=KEY,
                 model=program.model.model,
                 session=self.session_id if can_resume else "",
-                message=message,
+                message=message.replace("\0", ""),  # a check may print it, and no argument can hold it
             ),
         )
         with Directory(self.sandbox.home) as home:
@@ -263,9 +300,15 @@ class AgentWork:
                 home.write(session.path, session.content)
             self.session_id = session.session_id
         changed = await self._recall(draft) if isinstance(draft, Proposed) else {}
-        if former.proposal.round == self.task.round:
-            return messages.interrupted_message(self.conflicts, changed)
-        return messages.again_message(self.task, self.conflicts, changed)
+        is_own = former.proposal.task_id == self.task.task_id
+        # A stored conversation of the same round holds the feedback already.
+        knows_feedback = is_own and former.proposal.round == self.task.round and session is not None
+        if messages.last_feedback(self.task) and not knows_feedback:
+            message = messages.again_message(self.task, self.conflicts, changed)
+        else:
+            message = messages.interrupted_message(self.conflicts, changed)
+        self.objection = former.objection
+        return "\n\n".join(filter(None, (message, former.objection, messages.lost_message(former.left_out))))
 
     async def _recall(self, draft: Proposed) -> Mapping[str, str]:
         """Note which files the agent knows from earlier rounds: its conversation and its edits rely on them.
@@ -275,22 +318,25 @@ class AgentWork:
         since, until = min(known.values(), default=draft.snapshot), self.checkout.snapshot
         changes = await self.tools.workspaces.changes(self.task.workspace, since, until)
         made = {(edit.path, edit.result) for edit in draft.edits}
+        own = task_ids(self.task)
+        if not any(change.task_id in own for change in changes):
+            self.earlier_message = draft.message
+        if draft.edits and isinstance(draft.result, Worked):
+            self.answer = draft.result.summary
         for change in changes:
-            if change.task_id == self.task.task_id:  # it has not seen what its edits were merged with
+            if change.task_id in own:  # it has not seen what its edits were merged with
                 same = [path for path, _, after in change.files if (path, after) in made]
                 known |= {path: max(change.number, known[path]) for path in same}
         self.checkout.recall_reads(known)
-        return changed_since(known, [one for one in changes if one.task_id != self.task.task_id])
+        return changed_since(known, [one for one in changes if one.task_id not in own])
 
     # What comes of it -------------------------------------------------------------------------------
 
     async def _proposed(self, made: Collected) -> Proposed:
         """The edits as a proposal."""
         self.known = await asyncio.to_thread(self.checkout.known_files)
-        summary = " ".join(self.summary.split())
-        if made.left_out:
-            left_out = messages.with_reasons(made.left_out)
-            summary = f"{summary} Left out: {messages.listed(left_out)}".strip()
+        own = await asyncio.to_thread(own_commit_messages, self.checkout.path)
+        message = commit_message(self.task.goal, own, self.earlier_message)
         reads = [Judged(path=path, snapshot=read_in) for path, read_in in made.reads.items()]
         return Proposed(
             snapshot=made.snapshot,
@@ -298,10 +344,11 @@ class AgentWork:
             reads=tuple(read.path for read in reads if read.snapshot == made.snapshot),
             earlier=tuple(read for read in reads if read.snapshot != made.snapshot),
             terms=self.task.terms,
-            result=Worked(summary="" if made.edits else summary[:MAX_REASON_CHARS]),
+            result=Worked(summary=self.answer or ("" if made.edits else self.summary)),
             agent_id=self.tools.agent_id,
             role=self.task.role,
-            summary=summary,
+            summary=title_of(message),
+            message=message,
             usage=self.calls.spent or self._reported(),
         )
 
@@ -335,18 +382,28 @@ class AgentWork:
 
     async def keep(self) -> None:
         """Store what the agent has made, however it has ended, with its conversation if there is room."""
-        if not self.has_begun and self.proposed is None:
-            return  # what an earlier round has left behind stays
-        draft = self.proposed or await self._proposed(await self.checkout.collect())
-        session = await asyncio.to_thread(self._session)
-        writer = self.tools.writer
-        record = writer.record(self.task, redact_payload(draft, self.tools.redact))
+        proposed, left_out = self.proposed, tuple[LeftOut, ...]()
+        if proposed is None:
+            if not (self.has_begun and self.keeps_failure):
+                return  # the earlier draft stays
+            made = await self.checkout.collect(MAX_DRAFT_BYTES)
+            room = MAX_DRAFT_BYTES - sum(len(edit.content or b"") for edit in made.edits)
+            left_out = await asyncio.to_thread(tuple, left_out_patches(self.checkout, made.left_out, room))
+            proposed = await self._proposed(made)
+        writer, redact = self.tools.writer, self.tools.redact
+        draft = StoredResult(
+            proposal=writer.record(self.task, redact_payload(proposed, redact)),
+            is_draft=True,
+            session=await asyncio.to_thread(self._session),
+            objection=clean_text(self.objection, redact),
+            left_out=left_out,
+        )
         try:
-            await writer.store(record, is_draft=True, session=session)
+            await writer.store_draft(draft)
         except (TooLarge, Refused):
-            if session is None:
+            if draft.session is None:
                 raise
-            await writer.store(record, is_draft=True)
+            await writer.store_draft(msgspec.structs.replace(draft, session=None))
 
     def _session(self) -> AgentSession | None:
         """The agent's conversation, as its program keeps it."""
@@ -365,9 +422,10 @@ class AgentWork:
 
 def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> Mapping[str, str]:
     """The files that have changed since the snapshots in which they are known, with what that was for."""
-    return {
-        path: change.summary or change.role
-        for change in changes
-        for path, _, _ in change.files
-        if change.number > known.get(path, change.number)
-    }
+    purposes: dict[str, list[str]] = {}
+    for change in changes:
+        purpose = " ".join((change.message or change.summary or change.role).split())[:MAX_REASON_CHARS]
+        for path, _, _ in change.files:
+            if change.number > known.get(path, change.number):
+                purposes.setdefault(path, []).append(purpose)
+    return {path: "; ".join(found[-MAX_PURPOSES:]) for path, found in purposes.items()}

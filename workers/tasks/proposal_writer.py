@@ -8,12 +8,14 @@ from typing import TypeVar
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.errors import TooLarge
 from codeconvoy.schemas.job_facts import JobFact, TaskDelayed
-from codeconvoy.schemas.proposals import AgentSession, ProposalPayload, ProposalRecord, StoredResult
+from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.bus.protocol import Outgoing, Producer
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.projection.draft_parts import split_draft
 from codeconvoy.workers.projection.protocol import Workspaces
 from codeconvoy.workers.projection.workspace_fields import round_field
 
@@ -78,12 +80,19 @@ class ProposalWriter:
         """Write a record. When this returns it is on the log."""
         await self._write(self.outgoing(record))
 
-    async def store(
-        self, record: ProposalRecord, *, is_draft: bool = False, session: AgentSession | None = None
-    ) -> None:
+    async def store(self, record: ProposalRecord) -> None:
         """Write a record to the log of results. When this returns it is there."""
-        stored = StoredResult(proposal=record, is_draft=is_draft, session=session)
+        stored = StoredResult(proposal=record)
         await self._write(Outgoing(self.results, record.task_id, self.encode(stored)))
+
+    async def store_draft(self, draft: StoredResult) -> None:
+        """Write a draft to the log of results, in several records if it is too large for one."""
+        task_id = draft.proposal.task_id
+        try:
+            await self._write(Outgoing(self.results, task_id, self.encode(draft)))
+        except TooLarge:
+            for part in split_draft(draft):
+                await self._write(Outgoing(self.results, task_id, self.encode(part)))
 
     async def report_delay(self, task: Task, reason: str) -> None:
         """Write to the log of a task's job why the task has to wait."""

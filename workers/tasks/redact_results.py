@@ -5,12 +5,12 @@ from typing import TypeVar
 import msgspec
 
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed, Unmerged, Void
-from codeconvoy.schemas.results import Planned, Result
+from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Planned, Result, Worked
 from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000
 """Of a text; longer ones are cut."""
-_WORDS = ("summary", "reason", "remedy", "detail", "comments")
+_WORDS = ("summary", "message", "reason", "remedy", "detail", "comments")
 """Fields that hold an agent's or a program's own words."""
 
 S = TypeVar("S", bound=msgspec.Struct)
@@ -29,6 +29,11 @@ def _redact_result(result: Result, redact: Redact) -> Result:
     if isinstance(result, Planned):
         tasks = tuple(msgspec.structs.replace(task, goal=redact(task.goal)) for task in result.tasks)
         return msgspec.structs.replace(result, tasks=tasks)
+    if isinstance(result, Worked):
+        # An answer is limited when it is read. Marks for secrets and for the cut can make it longer.
+        return msgspec.structs.replace(
+            result, summary=clean_text(result.summary, redact, 2 * MAX_ANSWER_CHARS)
+        )
     return _redact_words(result, redact)
 
 
@@ -36,12 +41,14 @@ def _redact_words(words: S, redact: Redact) -> S:
     """A struct without secrets in those of its fields that hold words."""
     held = {name: getattr(words, name) for name in _WORDS if name in words.__struct_fields__}
     clean = {
-        name: _clean(text, redact) if isinstance(text, str) else tuple(_clean(one, redact) for one in text)
+        name: clean_text(text, redact)
+        if isinstance(text, str)
+        else tuple(clean_text(one, redact) for one in text)
         for name, text in held.items()
     }
     return msgspec.structs.replace(words, **clean) if clean != held else words
 
 
-def _clean(text: str, redact: Redact) -> str:
+def clean_text(text: str, redact: Redact, limit: int = MAX_CHARS) -> str:
     """The text without secrets, and with a mark for what is no character: it may come from anywhere."""
-    return redact(text).encode("utf-8", "replace").decode()[:MAX_CHARS]
+    return redact(text).encode("utf-8", "replace").decode()[:limit]

@@ -34,8 +34,26 @@ from codeconvoy.schemas.errors import (
     Unencodable,
 )
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.proposals import MergeTry, ProposalPayload, ProposalRecord, Proposed, Unmerged, Void
-from codeconvoy.schemas.tasks import CheckWork, ImportWork, MergeWork, PublishWork, RevertWork, Task
+from codeconvoy.schemas.proposals import (
+    MergeTry,
+    ProposalPayload,
+    ProposalRecord,
+    Proposed,
+    StoredResult,
+    Unmerged,
+    Void,
+)
+from codeconvoy.schemas.tasks import (
+    CheckWork,
+    EditWork,
+    ImportWork,
+    MergeWork,
+    PublishWork,
+    RevertWork,
+    Task,
+    TestWork,
+)
+from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.engine.handler import AWAY, Handler
@@ -231,6 +249,7 @@ class TaskHandler(Handler):
             raise Exhausted(error.strerror or type(error).__name__) from error
         if payload is None:
             return None
+        payload = await self._within_limits(task, payload)
         if isinstance(payload, Void | Unmerged):
             self._tracing.fail(type(payload).__name__)
         record = self._record(task, payload)
@@ -243,6 +262,17 @@ class TaskHandler(Handler):
         if is_costly(task):
             await run_to_end(self._store(record), WRITE_SECONDS)
         return record
+
+    async def _within_limits(self, task: Task, payload: ProposalPayload) -> ProposalPayload:
+        """Return the payload. Edits over a limit are kept as a draft, and sent back to their agent."""
+        is_edit = isinstance(task.work, EditWork | TestWork)
+        if not (is_edit and isinstance(payload, Proposed) and (excess := excess_of(payload))):
+            return payload
+        draft = StoredResult(proposal=self._record(task, payload), is_draft=True)
+        storing = f"storing the draft of task {task.task_id}"
+        await retry_while_unavailable(partial(self._writer.store_draft, draft), STORE_SECONDS, storing)
+        reason = f"its edits are too large: {excess}. Leave out generated files. {patch_hint(task.task_id)}"
+        return failure(task, reason, is_retryable=True)
 
     def _record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
         return self._writer.record(task, redact_payload(payload, self._redact))

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.proposals import MAX_EDITS
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.presets import Preset
 from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
 from codeconvoy.workers.git.globs import compile_globs
 
@@ -37,6 +37,8 @@ class Objection:
     """For people."""
     message: str
     """For the agent, which gets another chance."""
+    is_final: bool = False
+    """If the agent does not mend it in this round, no further round is paid for."""
 
 
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
@@ -72,16 +74,13 @@ def objection_to(
         return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
     if outside := outside_of(task, paths):
         return Objection(f"it edits {messages.listed(outside)}", messages.outside_message(outside, task))
-    too_large = [path for path, why in made.left_out.items() if why == TOO_LARGE]
-    if too_large or len(paths) > MAX_EDITS:
-        reason = f"its edits are too large: {messages.listed(too_large)}"
-        if not too_large:
-            reason = f"it edits {len(paths)} files, more than {MAX_EDITS}"
-        return Objection(reason, messages.too_large_message(too_large or paths))
+    if excess := _excess(made):
+        reason = f"its edits are too large: {excess}"
+        return Objection(reason, messages.too_large_message(excess), is_final=True)
     if flaws:
         found = [f"{path}: {'; '.join(those)}" for path, those in flaws.items()]
         return Objection(messages.listed(found), messages.flaws_message(found))
-    has_work = paths or messages.NOTHING_TO_DO in progress.summary.upper()
+    has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
     if lost := _moved_away(made) if has_work else made.left_out:
         named = messages.listed(messages.with_reasons(lost))
         return Objection(f"what it made can't be taken: {named}", messages.left_out_message(named))
@@ -92,6 +91,13 @@ def objection_to(
         )
         return Objection(reason, messages.no_change_message())
     return None
+
+
+def _excess(made: Collected) -> str:
+    """Describe how the edits are over a limit; empty if they are not."""
+    if unread := [path for path, why in made.left_out.items() if why == TOO_LARGE]:
+        return too_many_bytes({edit.path: len(edit.content) for edit in made.edits if edit.content}, unread)
+    return too_many_files([edit.path for edit in made.edits])
 
 
 def _moved_away(made: Collected) -> Mapping[str, str]:

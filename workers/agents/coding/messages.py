@@ -2,9 +2,11 @@
 
 from collections.abc import Mapping, Sequence
 
+from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 
 NOTHING_TO_DO = "NOTHING TO DO"
+ANSWER = "ANSWER"
 MAX_LISTED = 50
 """Files that a message names."""
 MAX_OUTPUT_CHARS = 8_000
@@ -15,6 +17,7 @@ INTERRUPTED = (
     "You were interrupted. Your copy of the project still holds your edits. "
     "Go on with the task where you have stopped."
 )
+CONTINUED = "You have worked on this task before, and your copy of the project holds your edits."
 
 
 def first_message(task: Task, instructions: str) -> str:
@@ -23,8 +26,11 @@ def first_message(task: Task, instructions: str) -> str:
     parts.append(
         "You work in a copy of the project. Others work on it at the same time, and your edits are merged "
         "with theirs when you have ended. So edit the files in place, change nothing that the task doesn't "
-        "need, and leave no files that don't belong to the project. Commits and branches are not taken, nor "
-        "are files that git ignores, unless you add them with `git add --force`.\n"
+        "need, and leave no files that don't belong to the project. Files that git ignores are not taken, "
+        "unless you add them with `git add --force`. Your edits become one commit; if you commit them, it "
+        "gets your message.\n"
+        f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
+        "user gets that whole message.\n"
         f"If the task needs no change, end with a line that says {NOTHING_TO_DO}, and why."
     )
     return "\n\n".join(filter(None, parts))
@@ -46,12 +52,25 @@ def interrupted_message(conflicts: Mapping[str, str], changes: Mapping[str, str]
 
 def again_message(task: Task, conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
     """What is to be done in a further round. `changes` are as for `moved_message`."""
-    feedback = task.work.feedback if isinstance(task.work, EditWork) else ()
-    parts = ["Your work has not been accepted yet."]
-    if feedback:
-        parts.append(feedback[-1])
+    parts = ["Your work has not been accepted yet.", *last_feedback(task)]
     parts.append("Your copy of the project now holds what others have changed since, with your edits on top.")
     return "\n\n".join((*parts, *_news(conflicts, changes)))
+
+
+def last_feedback(task: Task) -> Sequence[str]:
+    """Return why the task's work was last sent back; nothing if it never was."""
+    return task.work.feedback[-1:] if isinstance(task.work, EditWork) else ()
+
+
+def start_over_message(task: Task) -> str:
+    """Return the feedback for an agent that gets no draft; empty if there is none."""
+    return "".join(f"An earlier try was not accepted: {why}" for why in last_feedback(task))
+
+
+def lost_message(files: Sequence[LeftOut]) -> str:
+    """Name the edits that a continued draft lacks; empty if it is whole."""
+    named = listed(with_reasons({file.path: file.reason for file in files}))
+    return f"Your edits of these files could not be taken, and are gone: {named}" if files else ""
 
 
 def _news(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> Sequence[str]:
@@ -103,11 +122,12 @@ def old_version(reason: str) -> str:
     return f"others had changed it before you wrote it, and {reason}: keep the intent of both"
 
 
-def too_large_message(paths: Sequence[str]) -> str:
-    """More than a proposal can hold."""
+def too_large_message(excess: str) -> str:
+    """Ask the agent to bring its edits within the limits of a proposal."""
     return (
-        f"Your edits are too large to be taken: {listed(paths)}. Remove all files that the task doesn't "
-        "need, such as what a program has generated or downloaded."
+        f"Your edits are too large to be taken: {excess}. Remove or ignore the files that the task doesn't "
+        "need, such as what a program has generated or downloaded. If the task needs all of them, leave "
+        "them as they are: the user then gets them as a patch."
     )
 
 

@@ -10,12 +10,16 @@ import msgspec
 from jmespath.exceptions import JMESPathTypeError
 from jmespath.parser import ParsedResult
 
-from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO
+from codeconvoy.schemas.results import MAX_ANSWER_CHARS
+from codeconvoy.workers.agents.coding.messages import ANSWER, NOTHING_TO_DO
 
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
 MAX_DOLLARS = 1e6
 """No session costs so much: then it is no cost."""
+_ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
+"""Models like to write it in bold, or as a heading."""
+_CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
 _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 """Any program in the sandbox can write an event, and the id becomes part of a path and an argument."""
 
@@ -55,6 +59,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     events: int = 0
     is_piece: bool = False
     """The last event was a piece of the summary, and more may follow."""
+    answer: str = ""
+    """The last message that was marked as an answer. Of plain text: all output from the mark on."""
 
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
@@ -62,13 +68,19 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
     text = line.decode("utf-8", "replace").strip()
     event = _event(text) if paths is not None else None
     if event is None or paths is None:
-        if not text or paths is not None:
+        if paths is not None or not (text or before.answer):
             return before
-        # Only this line of plain text has a meaning. It is as the agent was told to write it: commands that
-        # it runs may print the same in small letters.
-        summary = text[:MAX_SUMMARY_CHARS] if NOTHING_TO_DO in text else before.summary
+        answer = before.answer
+        if answer:
+            answer = _limited(f"{answer}\n{line.decode('utf-8', 'replace').rstrip()}")
+        elif _ANSWER_MARK.match(text):
+            answer = _limited(text)
+        # Only capitals count, as in the prompt: commands may print the same words in small letters.
+        summary = _limited(text) if NOTHING_TO_DO in text else before.summary
         step = text[:MAX_STEP_CHARS]
-        return msgspec.structs.replace(before, step=step, summary=summary, events=before.events + 1)
+        return msgspec.structs.replace(
+            before, step=step, summary=summary, answer=answer, events=before.events + 1
+        )
     try:
         return _after_event(before, event, paths)
     except RecursionError:  # any program in the sandbox can write such an event
@@ -83,7 +95,8 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     return Progress(
         session=session if _SESSION_ID.fullmatch(session) else before.session,
         step=_text(found.get("step"))[:MAX_STEP_CHARS] or before.step,
-        summary=whole[:MAX_SUMMARY_CHARS] or before.summary,
+        summary=_limited(whole) or before.summary,
+        answer=_limited(whole) if _ANSWER_MARK.search(whole) else before.answer,
         has_ended=before.has_ended or bool(found.get("ended")),
         failure=_text(found.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
         denied=before.denied + tuple(map(_text, found.get("denied") or ())),
@@ -91,6 +104,10 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         events=before.events + 1,
         is_piece=bool(piece),
     )
+
+
+def _limited(message: str) -> str:
+    return message if len(message) <= MAX_ANSWER_CHARS else message[:MAX_ANSWER_CHARS] + _CUT
 
 
 def _event(text: str) -> dict[str, Any] | None:

@@ -22,6 +22,7 @@ OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
     "argv": (r".+", 'Give the program, such as argv = ["my-agent", "--yes"]'),
     "login": (r".+", 'Give the directory of its login, such as "~/.claude"'),
     "internet": (r"true|false", "Use true or false"),
+    "start_over": (r"true|false", "Use true or false"),
     "memory_megabytes": (r"[1-9]\d{1,6}", "Give a whole number of at least 10"),
     "processes": (r"[1-9]\d{0,4}", "Give a whole number above 0"),
     "stuck_seconds": (r"[1-9]\d{0,5}", "Give a whole number above 0"),
@@ -51,6 +52,8 @@ class AgentProgram:
     """At once, threads counted."""
     stuck_seconds: float = 300.0
     """Without an event, a request or any computing, after which the agent is asked whether it goes on."""
+    starts_over: bool = False
+    """Each round begins on the newest snapshot, without the draft of the one before."""
 
     def login_files(self) -> Mapping[str, bytes]:
         """The files of its login, by their paths in its home. They are read anew: logins are renewed."""
@@ -83,6 +86,7 @@ def program_of(role: Role) -> AgentProgram:
         model=_with_api(role, preset),
         login=_login_of(role, preset),
         has_internet=options.get("internet") == "true" or "login" in options,
+        starts_over=options.get("start_over") == "true",
         memory_bytes=int(options.get("memory_megabytes", defaults.memory_bytes // MEGABYTE)) * MEGABYTE,
         processes=int(options.get("processes", defaults.processes)),
         stuck_seconds=float(options.get("stuck_seconds", defaults.stuck_seconds)),

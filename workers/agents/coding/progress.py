@@ -1,6 +1,8 @@
 """Stores in Redis what coding agents are doing, and on which snapshot each has begun."""
 
+import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -10,6 +12,7 @@ from redis.exceptions import RedisError
 from codeconvoy.schemas.tasks import Task
 
 KEEP_SECONDS = 60
+POLL_SECONDS = 0.2
 KEEP_BEGUN_SECONDS = 86_400
 """Longer than replies of models are recorded."""
 
@@ -48,6 +51,18 @@ class RedisActivities:
             await self._redis.set(self._key(task_id), msgspec.msgpack.encode(activity), ex=KEEP_SECONDS)
         except (RedisError, OSError):
             return
+
+    async def clear(self, task_id: str) -> None:
+        """Note that the agent of a task has ended. If Redis is unavailable, the entry expires instead."""
+        with suppress(RedisError, OSError):
+            await self._redis.delete(self._key(task_id))
+
+    async def wait_until_ended(self, task_ids: Sequence[str]) -> None:
+        """Wait while agents work on these tasks; at most until the entries of a killed worker expire."""
+        with suppress(RedisError, OSError):  # this includes the timeout
+            async with asyncio.timeout(KEEP_SECONDS):
+                while await self.read(task_ids):  # noqa: ASYNC110
+                    await asyncio.sleep(POLL_SECONDS)
 
     async def read(self, task_ids: Sequence[str]) -> Mapping[str, Activity]:
         """What the agents of these tasks do, as far as they work."""

@@ -62,10 +62,10 @@ class Fleet:
     """How long prompts and replies are kept."""
     unsandboxed: bool = False
     """True: tests and agents are run also without a sandbox, or without one of its limits."""
-    own_machine: bool = False
-    """Workers follow their user's PATH and personal settings."""
     servers: tuple[str, ...] = ()
     """Hosts of the broker and of Redis."""
+    own_machine: bool = False
+    """Workers follow their user's PATH and personal settings."""
 
     def store(self, name: str) -> RedisStore:
         """Where the fold engine of this name keeps its states."""

@@ -1,0 +1,1 @@
+"""Records what a released commit stores and prints, for the tests of upgrades."""

@@ -1,0 +1,33 @@
+"""Runs a fleet from the source of a commit, and saves its data: `python -m tests.record COMMIT`."""
+
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from tests.record import scenario
+from tests.record.released_fleet import KEY, ReleasedFleet, model
+from tests.support.llm_server import ModelServer
+from tests.support.recordings import Recording
+from tests.support.services import kafka_for_tests, redis_for_tests
+
+
+def main(commit):
+    recording = Recording(commit)
+    recording.folder.mkdir(parents=True)  # a recording is never made again
+    with (
+        recording.empty_home(),
+        TemporaryDirectory() as scratch,
+        kafka_for_tests(Path(scratch, "kafka")) as kafka,
+        redis_for_tests(Path(scratch, "redis")) as redis_url,
+        ModelServer(model=model, key=KEY) as server,
+    ):
+        source = subprocess.check_output(["git", "archive", "--prefix=source/codeconvoy/", commit])
+        subprocess.run(["tar", "--extract", "-C", recording.home], input=source, check=True)
+        roles = scenario.roles(server.url)
+        with ReleasedFleet(kafka, redis_url, recording, roles, scenario.MODULE) as fleet:
+            scenario.play(fleet)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -41,7 +41,7 @@ class Agent:
 
     async def start(self, script: str, environment: Mapping[str, str] | None = None) -> Session:
         command = ["/bin/sh", "-c", script]
-        return await self.sandbox.start(command, environment, read_only=[str(self.world.checkouts.objects)])
+        return await self.sandbox.start(command, environment, read_only=self.checkout.tree.shared)
 
     async def run(self, script: str) -> list[bytes]:
         """The lines that a script prints."""
@@ -72,7 +72,7 @@ HOSTILE: dict[str, tuple[str, dict[str, bytes | None], set[str]]] = {
     "makes pipes of files": (
         "rm a.py .gitignore; mkfifo a.py .gitignore pipe",
         {},
-        {"a.py", ".gitignore", "pipe"},
+        {"a.py", ".gitignore"},
     ),
     "makes links that lead out": (
         "ln -s /etc/passwd out; ln -s ../../x pkg/up; ln -sf .. a.py",
@@ -90,7 +90,7 @@ HOSTILE: dict[str, tuple[str, dict[str, bytes | None], set[str]]] = {
         {},
         {".GIT", "a\nb", "\udcff"},
     ),
-    "makes a repository of its own": ("git init -q inner; echo 1 > inner/x", {}, {"inner"}),
+    "makes a repository of its own": ("git init -q inner; echo 1 > inner/x", {"inner/x": b"1\n"}, set()),
     "makes more files than it may": ("seq -f %g.log 5000 | xargs touch 2>/dev/null; rm 1*.log", {}, set()),
     "fills its disk": (
         "for i in 1 2 3 4 5; do head -c 40000000 /dev/zero > $i.log; done 2>/dev/null; rm 1.log",

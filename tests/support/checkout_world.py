@@ -17,9 +17,7 @@ class CheckoutWorld:
     def __init__(self, root: Path, files: Mapping[str, bytes]) -> None:
         self.root, self.world = root, GitWorld(repository(root / "repo", files))
         self.world.open("**")
-        scratch = root / "scratch"
-        scratch.mkdir(mode=0o700)
-        self.checkouts = Checkouts(FileReader(self.world.log, self.world.cache), scratch)
+        self.checkouts = Checkouts(FileReader(self.world.log, self.world.cache))
 
     def open(self, name: str = "checkout") -> Checkout:
         """A checkout of the newest snapshot, in a new directory."""

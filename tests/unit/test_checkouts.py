@@ -1,6 +1,5 @@
 """Checkouts of a workspace: what a program finds in them, and what is found of its work."""
 
-import dataclasses
 import errno
 import os
 import shutil
@@ -14,7 +13,6 @@ from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.agents.coding.judgement import Ended, objection_to
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
-from codeconvoy.workers.checkouts.filtered import without_filtered
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from tests.support import contexts
@@ -34,13 +32,13 @@ def place(tmp_path: Path) -> CheckoutWorld:
     return CheckoutWorld(tmp_path, FILES)
 
 
-def test_a_checkout_is_a_clean_repository_of_one_commit(place: CheckoutWorld) -> None:
+def test_a_checkout_is_a_clean_repository(place: CheckoutWorld) -> None:
     place.world.edit({"a.py": b"1\n", "new/x.py": b"x\n", "pkg/b.py": None})
     checkout = place.open()
     assert checkout.snapshot == 1
     assert (checkout.path / "new/x.py").read_bytes() == b"x\n"
     assert git(checkout.path, "status", "--porcelain") == ""
-    assert git(checkout.path, "log", "--format=%s") == "Snapshot 1"
+    assert git(checkout.path, "log", "--format=%s") == "Snapshot 1\nchange"
     assert git(checkout.path, "ls-files").split() == [".gitignore", "a.py", "new/x.py", "run.sh"]
     assert git(checkout.path, "fsck", "--strict") == ""
     assert git(checkout.path, "remote") == ""
@@ -102,7 +100,7 @@ def test_a_running_checkout_moves_by_whole_changes(place: CheckoutWorld) -> None
     assert not (checkout.path / "new.py").exists()
     assert edits(checkout) == {"a.py": mine.replace(b"line 8", b"theirs")}
     assert git(checkout.path, "status", "--porcelain") == "M a.py"
-    assert sorted(os.listdir(place.root)) == ["checkout", "repo", "scratch"]
+    assert sorted(os.listdir(place.root)) == ["cache", "checkout", "repo"]
 
 
 def test_an_old_version_that_is_written_back_takes_nothing_back(place: CheckoutWorld) -> None:
@@ -174,7 +172,7 @@ def test_only_what_tools_have_made_is_taken_for_theirs(tmp_path: Path) -> None:
     assert git(checkout.path, "ls-files", "--others", "--exclude-standard").split() == sorted(new)
 
 
-def test_new_files_never_replace_what_a_checkout_leaves_out(tmp_path: Path) -> None:
+def test_new_files_never_replace_a_submodule(tmp_path: Path) -> None:
     place = CheckoutWorld(tmp_path, {"a.py": b"1\n"})
     repository(tmp_path / "repo/libs/module", {"x": b"x\n"})
     for name in ("data", "old"):
@@ -182,13 +180,14 @@ def test_new_files_never_replace_what_a_checkout_leaves_out(tmp_path: Path) -> N
     commit(tmp_path / "repo", {})
     place.world.open("a.py")
     checkout = place.open()
+    for name in ("data", "old"):
+        (checkout.path / name).unlink()
     for name in ("data/made", "libs/module/made", "old", "a.py"):
         (checkout.path / name).parent.mkdir(parents=True, exist_ok=True)
         (checkout.path / name).write_text("2\n")
     found = collect(checkout)
-    assert [edit.path for edit in found.edits] == ["a.py", "old"]
-    assert found.left_out.keys() == {"data/made", "libs/module/made"}
-    assert "'data'" in found.left_out["data/made"]
+    assert [edit.path for edit in found.edits] == ["a.py", "old", "data/made", "data"]
+    assert found.left_out.keys() == {"libs/module/made"}
     shutil.rmtree(checkout.path / "libs")
     (checkout.path / "libs").write_text("2\n")
     assert "'libs/module'" in collect(checkout).left_out["libs"]
@@ -234,12 +233,12 @@ def test_files_that_a_filter_would_store_are_left_out(tmp_path: Path) -> None:
     (checkout.path / "old.png").write_bytes(b"\x89PNG")
     (checkout.path / "a.svg").write_bytes(b"<svg/>")
     (checkout.path / "a.txt").write_bytes(b"a\n")
-    made = without_filtered(collect(checkout), checkout.tree)
+    made = collect(checkout)
     assert {edit.path for edit in made.edits} == {"moved.png", "a.svg", "a.txt"}
     assert made.left_out == {"old.png": "git stores it by the filter 'lfs', which is never run here"}
     with (checkout.path / ".gitattributes").open("ab") as file:
         file.write(b"*.svg filter=lfs\n")
-    made = without_filtered(collect(checkout), checkout.tree)
+    made = collect(checkout)
     assert made.left_out.keys() == {"old.png", "a.svg"}
 
 
@@ -255,20 +254,19 @@ def test_files_that_are_too_large_are_named() -> None:
     made = Collected(1, (FileChange("a.py", None, None, None),), {}, frozenset(), {"core.dump": TOO_LARGE})
     objection = objection_to(replace(contexts.edit().task, path=""), Ended(Progress()), made, {})
     assert objection is not None
-    assert objection.reason == "its edits are too large: core.dump"
+    assert objection.reason == "its edits are too large: over the limit of 8 MB: core.dump"
 
 
-def test_a_file_that_an_agent_moves_to_where_it_can_t_be_taken_is_not_lost() -> None:
+def test_no_edit_is_proposed_if_another_one_is_left_out() -> None:
     there = Entry(blob="0" * 40)
     made = Collected(
         1, (FileChange("a.py", there, None, None),), {}, frozenset(), {"sub/b.py": "a submodule"}
     )
     task = replace(contexts.edit().task, path="")
-    assert objection_to(task, Ended(Progress()), made, {}) is None
-    made = dataclasses.replace(made, left_out={"sub/a.py": "a submodule"})
     objection = objection_to(task, Ended(Progress()), made, {})
     assert objection is not None
-    assert "sub/a.py (a submodule)" in objection.message
+    assert objection.is_final
+    assert "sub/b.py (a submodule)" in objection.message
 
 
 def test_the_index_decides_about_files_that_git_ignores(place: CheckoutWorld) -> None:

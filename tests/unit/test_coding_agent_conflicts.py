@@ -44,7 +44,6 @@ def test_an_agent_resolves_a_conflict_with_what_it_had_not_read(tmp_path: Path) 
         calls=SimpleNamespace(spent=None),  # type: ignore[arg-type]
         url="",
         variables={},
-        objects="",
         prepared=None,
     )
     proposed = asyncio.run(work.run(None))

@@ -70,7 +70,6 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
         calls=none,
         url="",
         variables={},
-        objects="",
         prepared=None,
         session_id="s1",
         proposed=proposed,

@@ -125,7 +125,6 @@ class Agent:
             calls=SimpleNamespace(spent=None, failure=None, has_new_reply=True),  # type: ignore[arg-type]
             url="",
             variables={},
-            objects="",
             prepared=None,
             session_id="s",
         )

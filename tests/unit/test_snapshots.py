@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
-from codeconvoy.workers.checkouts.snapshots import Snapshots, stays_inside
+from codeconvoy.workers.checkouts.names import stays_inside
+from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.sandbox.places import place_for
 from tests.support.git_repos import commit, git, repository
@@ -25,7 +26,7 @@ def held(directory: Path) -> dict[str, tuple[str, bytes]]:
         name = str(path.relative_to(directory))
         if path.is_symlink():
             found[name] = "link", os.fsencode(os.readlink(path))
-        elif path.is_file() and name != ".git":
+        elif path.is_file() and name.partition("/")[0] != ".git":
             found[name] = "executable" if path.stat().st_mode & 0o100 else "file", path.read_bytes()
     return found
 
@@ -65,7 +66,7 @@ def test_a_snapshot_is_what_git_checks_out(world: GitWorld, tmp_path: Path, orde
         assert held(target) == held(by_git), f"snapshot {number}"
 
 
-def test_nothing_of_the_repository_runs_and_nothing_leads_out(tmp_path: Path) -> None:
+def test_nothing_of_the_repository_runs_and_no_link_is_followed(tmp_path: Path) -> None:
     root = repository(tmp_path / "repo", {"pkg/a.py": b"a = 1\r\n", ".gitattributes": b"*.py filter=evil\n"})
     git(root, "config", "filter.evil.smudge", f"touch {tmp_path}/ran; cat")
     for name, target in {"pkg/link": "a.py", "pkg/out": "../../secret", "absolute": "/etc/passwd"}.items():
@@ -76,8 +77,7 @@ def test_nothing_of_the_repository_runs_and_nothing_leads_out(tmp_path: Path) ->
     tree = asyncio.run(snapshots(world).read("w", 0))
     (tmp_path / "t").mkdir()
     tree.write(tmp_path / "t")
-    assert tree.left_out.keys() == {"absolute", "pkg/out"}
-    assert held(tmp_path / "t").keys() == {"pkg/a.py", "pkg/link", ".gitattributes"}
+    assert held(tmp_path / "t") == held(root)
     assert (tmp_path / "t/pkg/a.py").read_bytes() == b"a = 1\r\n"
     assert not (tmp_path / "ran").exists()
 
@@ -150,5 +150,5 @@ def test_a_clone_that_lacks_files_is_named(tmp_path: Path) -> None:
     world.imported("a")
     blob = git(repo, "rev-parse", "HEAD:docs/b")
     (repo / ".git/objects" / blob[:2] / blob[2:]).unlink()
-    with pytest.raises(BadInput, match="partial"):
+    with pytest.raises(BadInput, match="give a full clone"):
         asyncio.run(snapshots(world).read("w", 0))

@@ -17,17 +17,18 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.workers.checkouts.blob_reader import BlobReader
 from codeconvoy.workers.checkouts.git_directory import (
-    GitObjects,
     IndexChanges,
     current_branch,
     index_of,
-    make_repository,
+    is_looking_back,
+    make_submodule,
     move_repository,
 )
 from codeconvoy.workers.checkouts.listing import Listing, list_files
 from codeconvoy.workers.checkouts.replacement import replace_files
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree, stays_inside
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, Move, Replaced, plan_move, with_edits
 from codeconvoy.workers.resolution.standalone import MergeResult
 from codeconvoy.workers.sandbox.access_times import Reads, records_reads
@@ -107,24 +108,19 @@ class _Edits(NamedTuple):
 class Checkout:
     """Made by `Checkouts.open`. The directory is the caller's to remove."""
 
-    def __init__(self, path: Path, tree: SnapshotTree, objects: GitObjects, newer: Newer) -> None:
+    def __init__(self, path: Path, tree: SnapshotTree, newer: Newer) -> None:
         """Write the files of a snapshot, and a git repository, to an empty directory.
 
         Args:
             path: the directory. Beside it another one is made for files that are about to be replaced.
             tree: the snapshot.
-            objects: of the workspace.
             newer: reads newer snapshots.
         """
-        self.path, self._tree, self._objects, self._newer = path, tree, objects, newer
-        now = time.time_ns()
-        are_recorded = records_reads(path, now)
-        self._commit = objects.commit(tree)
-        with Directory(path) as directory:
-            written = directory.write_all(tree.files, tree.contents, now)
-            index = index_of(tree.files, written)
-            make_repository(directory, self._commit, tree.files, index, objects.directory)
-        self._index = IndexChanges(tree.files)
+        self.path, self._tree, self._newer = path, tree, newer
+        are_recorded = records_reads(path, time.time_ns())
+        written = tree.write(path)
+        self._commit = tree.commit()
+        self._index = IndexChanges(tree.committed)
         self._reads = Reads(are_recorded)
         self._reads.watch(written)
         self._replaced: dict[str, Replaced] = {}
@@ -172,6 +168,10 @@ class Checkout:
             AgentError: the program has made too many files, or has filled its disk.
             Unavailable: the snapshot can't be read.
         """
+        with Directory(self.path) as directory:
+            # The old files would be taken for edits, and the way back would drop the changes of others.
+            if not with_markers and is_looking_back(directory, self._tree.history, self._commit):
+                return Moved(self.snapshot)
         for _ in range(_ATTEMPTS):
             moved = await self._try_to_move(number, with_markers=with_markers)
             if moved is not None:
@@ -180,7 +180,7 @@ class Checkout:
 
     def recall_edits(self, edits: Collection[FileChange]) -> None:
         """Make the edits of another checkout here. They count even if git would ignore them."""
-        write_edits(self.path, edits)
+        self._write_edits(edits)
         self._index.keep(edit.path for edit in edits)
 
     def recall_reads(self, reads: Mapping[str, int]) -> None:
@@ -200,7 +200,9 @@ class Checkout:
         made = self._edits(self._list())
         used = self._reads.single.keys() | made.written.keys() | {edit.path for edit in made.changes}
         return {
-            path: self._known(path, made) for path in self._replaced.keys() & used - made.conflicts.keys()
+            path: self._known(path, made)
+            for path in self._replaced.keys() & used - made.conflicts.keys()
+            if not self._tree.obstacle(path)
         }
 
     def recall_files(self, known: Mapping[str, bytes]) -> None:
@@ -250,7 +252,11 @@ class Checkout:
         return Collected(
             snapshot=self.snapshot,
             edits=made.changes,
-            reads={path: number for path, number in reads.items() if path not in edited},
+            reads={
+                path: number
+                for path, number in reads.items()
+                if path not in edited and not self._tree.obstacle(path)
+            },
             searched=frozenset(self._reads.searched - reads.keys() - edited),
             left_out=made.left_out,
         )
@@ -261,18 +267,17 @@ class Checkout:
         left_out, conflicts = dict(listing.left_out), dict[str, str]()
         written: dict[str, bytes] = {}
         with Directory(self.path) as directory:
+            touched = {
+                path
+                for path, about in listing.files.items()
+                if self._stamps.get(path) != (about.st_ino, about.st_ctime_ns)
+            }
+            reader = BlobReader(directory, self._tree, listing.files, touched)
             # New files come last: they may be many, and nobody's work.
-            for path in sorted(listing.files, key=lambda path: (path not in self._tree.files, path)):
-                about = listing.files[path]
-                stamp = _Stamp(about.st_ino, about.st_ctime_ns)
-                if self._stamps.get(path) == stamp:
-                    continue
-                known = self._tree.files.get(path)
-                if known is None and (unseen := self._tree.replaced_by(path)) is not None:
-                    left_out[path] = f"it would replace {unseen!a}, which checkouts leave out"
-                    continue
+            for path in sorted(reader.paths, key=lambda path: (path not in self._tree.files, path)):
+                about, known = listing.files[path], self._tree.files.get(listing.original(path))
                 limit = max(room, self._known_length(path, known))
-                content = directory.read(path, limit + 1)
+                content = reader.read(path, limit + 1)
                 if content is None:  # a running program has just removed it
                     continue
                 if known is not None and len(content) <= limit and self._is_written(path, about):
@@ -289,16 +294,21 @@ class Checkout:
                 length = 0 if known is not None and after.blob == known.blob else len(content)
                 if after == known:
                     if time.time_ns() - about.st_ctime_ns > _TICK_SECONDS * 10**9:
-                        self._stamps[path] = stamp
+                        self._stamps[path] = _Stamp(about.st_ino, about.st_ctime_ns)
+                elif obstacle := listing.obstacle(path) or reader.obstacle(path, after, content):
+                    left_out[path] = obstacle
                 elif length > room:
                     left_out[path] = TOO_LARGE
-                elif after.mode is Mode.SYMLINK and not stays_inside(path, content):
-                    left_out[path] = "the link leads out of the repository"
                 else:
                     room -= length
-                    edits.append(FileChange(path, known or self._tree.left_out.get(path), after, content))
+                    edits.append(FileChange(path, known, after, content))
         gone = self._tree.files.keys() - listing.files.keys() - left_out.keys()
-        edits += [FileChange(path, self._tree.files[path], None, None) for path in sorted(gone)]
+        left_out |= {path: obstacle for path in gone if (obstacle := self._tree.obstacle(path))}
+        edits += [
+            FileChange(path, self._tree.files[path], None, None) for path in sorted(gone - left_out.keys())
+        ]
+        for path, commit in self._index.moved_submodules().items():
+            left_out[path] = f"only a person can move the submodule to commit {commit}"
         return _Edits(tuple(edits), left_out, conflicts, written)
 
     def _known_length(self, path: str, known: Entry | None) -> int:
@@ -327,7 +337,7 @@ class Checkout:
 
     def _mark_conflicts(self) -> Mapping[str, str]:
         made = self._edits(self._list())
-        write_edits(self.path, [change for change in made.changes if change.path in made.conflicts])
+        self._write_edits([change for change in made.changes if change.path in made.conflicts])
         for path in made.conflicts:
             del self._replaced[path]
         return made.conflicts
@@ -365,11 +375,16 @@ class Checkout:
         is in the way that `clear` would remove."""
         staging = self.path.with_name(f"{self.path.name}.new")
         staging.mkdir(mode=0o700)
+        owner = self.path.stat()
+        if owner.st_uid != os.geteuid():  # new files belong to the owner of their directory
+            os.chown(staging, owner.st_uid, owner.st_gid)
         now = time.time_ns()
         try:
+            present = {path: entry for path, entry in move.files.items() if entry is not None}
+            files = move.files | move.tree.conversions.on_disk(present, move.tree.contents)
             with Directory(self.path) as directory, Directory(staging) as new:
                 written = replace_files(
-                    directory, new, move.files, listing.files, move.tree.contents, now, clear=clear
+                    directory, new, files, listing.files, move.tree.contents, now, clear=clear
                 )
                 if written is not None:
                     self._note_replaced(move, written, made)
@@ -406,16 +421,26 @@ class Checkout:
         known = {path: listing.files[path] for path in self._stamps.keys() & listing.files.keys()}
         known |= {path: about for path, about in written.items() if move.files[path] == tree.files.get(path)}
         self._reads.watch({path: about for path, about in written.items() if path in tree.files})
-        self._tree, self._commit = tree, self._objects.commit(tree, before)
+        for path, submodule in tree.submodules.items():
+            if submodule is not self._tree.submodules.get(path):
+                make_submodule(directory, path, submodule, known)
+        for path in self._tree.submodules.keys() - tree.submodules.keys():
+            directory.remove(f"{path}/.git")
+        taken = [head for head in tree.history.heads if head not in self._tree.history.heads]
+        self._tree, self._commit = tree, tree.commit(before, *taken)
         branch, tip = current_branch(directory)
         committed, commit = tree, self._commit
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
             committed = with_edits(tree, self._committed(move, made))
-            commit = self._objects.commit(committed, self._commit, subject="Your commits on snapshot")
-        indexed = {path: entry for path, entry in committed.files.items() if path not in self._index.removed}
+            commit = committed.commit(self._commit, subject="Your commits on snapshot")
+        indexed = {
+            path: entry for path, entry in committed.committed.items() if path not in self._index.removed
+        }
         known = {path: about for path, about in known.items() if indexed.get(path) == tree.files.get(path)}
         index = index_of(indexed, known)
-        if tip and move_repository(directory, (before, self._commit), branch, commit, index):
+        if tip and move_repository(
+            directory, f".git/{tree.history.branch}", (before, self._commit), branch, commit, index
+        ):
             self._index.rewritten(indexed)
 
     def _committed(self, move: Move, made: _Edits) -> Iterator[FileChange]:
@@ -427,16 +452,17 @@ class Checkout:
                     content = move.tree.contents.read(after.blob)
                 yield FileChange(edit.path, edit.before, after, content)
 
-
-def write_edits(path: Path, edits: Collection[FileChange]) -> None:
-    """Make edits in a directory that holds their snapshot, while no program runs there."""
-    with Directory(path) as directory:
-        # All at first, and a directory's files before itself: either may become the other.
-        for edit in sorted(edits, key=lambda edit: edit.path, reverse=True):
-            directory.remove(edit.path)
-        for edit in edits:
-            if edit.content is not None and edit.after is not None:
-                directory.write(edit.path, edit.content, mode=edit.after.mode)
+    def _write_edits(self, edits: Collection[FileChange]) -> None:
+        """Make edits while no program runs."""
+        tree = with_edits(self._tree, edits)
+        files = {edit.path: edit.after for edit in edits if edit.after is not None}
+        files |= tree.conversions.on_disk(files, tree.contents)
+        with Directory(self.path) as directory:
+            # All at first, and a directory's files before itself: either may become the other.
+            for edit in sorted(edits, key=lambda edit: edit.path, reverse=True):
+                directory.remove(edit.path)
+            for path, entry in files.items():
+                directory.write(path, tree.contents.read(entry.blob), mode=entry.mode)
 
 
 def mode_of(about: os.stat_result) -> Mode:

@@ -7,14 +7,12 @@ from pathlib import Path
 
 from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
 from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.git_directory import GitObjects
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict, with_edits
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Workspaces
 
 _MAX_LABEL = 80
-_KEPT = 4
 _AT_ONCE = 2
 """Checkouts that are written at the same time. With more, the first of many agents would start last, too."""
 
@@ -22,22 +20,9 @@ _AT_ONCE = 2
 class Checkouts:
     """Opens checkouts. They share git objects, never files."""
 
-    def __init__(self, files: FileReader, directory: Path) -> None:
-        """Keep git objects on disk, once for all checkouts.
-
-        Args:
-            files: reads workspaces.
-            directory: it exists, and is the caller's to remove when all checkouts are closed.
-        """
+    def __init__(self, files: FileReader) -> None:
         self._files = files
-        self.objects = directory / "objects"
-        """Programs must be able to read this directory, at its own path: see `Sandbox.start`."""
-        self.objects.mkdir()
-        self.objects.chmod(0o755)  # for all who get into the directory: that may be this user alone
         self._snapshots = Snapshots(files)
-        self._objects: dict[str, GitObjects] = {}
-        """Of the last few workspaces; checkouts keep theirs."""
-        self._made = 0
         self._writing = asyncio.Semaphore(_AT_ONCE)
 
     async def open(self, workspace: str, path: Path, number: int | None = None) -> Checkout:
@@ -98,16 +83,9 @@ class Checkouts:
         return checkout, {**dict.fromkeys(held, "it holds conflict markers"), **moved.conflicts}
 
     async def _write(self, workspace: str, path: Path, tree: SnapshotTree) -> Checkout:
-        objects = self._objects.pop(workspace, None)
-        if objects is None:
-            self._made += 1
-            objects = GitObjects(self.objects / f"{self._made}.git")
-        self._objects[workspace] = objects
-        for oldest in list(self._objects)[:-_KEPT]:
-            del self._objects[oldest]
         newer = _Newer(self._files.workspaces, self._snapshots, workspace)
         async with self._writing:
-            return await asyncio.to_thread(Checkout, path, tree, objects, newer)
+            return await asyncio.to_thread(Checkout, path, tree, newer)
 
 
 @dataclass(frozen=True, slots=True)

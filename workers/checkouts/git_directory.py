@@ -1,31 +1,28 @@
 """Makes a checkout a git repository of its own, in which programs may do what they like.
 
-It has a commit for each snapshot that it has held, no remote, and none of the workspace's hooks or settings.
-Its objects are those of a store that all checkouts of this process share and programs may only read.
+It has the project's history and tags, no remote, and none of the source's hooks or settings. It borrows its
+objects from an `ObjectStore`.
 """
 
 import contextlib
 import hashlib
 import os
+import re
 import struct
-import threading
-import weakref
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 
-import pygit2
-
-from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.ignored import generated_rules
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.git.trees import GIT_MODES
+from codeconvoy.workers.checkouts.names import can_write
+from codeconvoy.workers.checkouts.object_store import History
+from codeconvoy.workers.checkouts.repositories import Submodule
+from codeconvoy.workers.git.history import shallow_commits
+from codeconvoy.workers.git.trees import GIT_MODES, Files
 from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.sandbox.scratch import remove_tree
 
-_HEAD = b"ref: refs/heads/main\n"
-_MAIN = ".git/refs/heads/main"
 _MAX_INDEX_BYTES = 64 * 1024**2
+_COMMIT = re.compile("[0-9a-f]{40}")
 _EXTENDED = 0x40
 """Of an entry's flags in the index: there are two more bytes of them."""
 _CONFIG = """[core]
@@ -42,70 +39,61 @@ _CONFIG = """[core]
 \tauto = 0
 [maintenance]
 \tauto = false
+[submodule]
+\tactive = .
 """
 """The index is written outside of the sandbox, where user ids and devices have other numbers: `minimal`."""
-
-
-class GitObjects:
-    """The objects of snapshots: a bare repository that grows. Several threads may use it."""
-
-    def __init__(self, directory: Path) -> None:
-        """Make it in a directory that is not there yet. It is removed with the last user of this object."""
-        weakref.finalize(self, remove_tree, directory)
-        self._repository = pygit2.init_repository(directory, bare=True)
-        self._index = pygit2.Index()
-        self._written: set[str] = set()
-        self._files: dict[str, Entry] = {}
-        """Those of the index, at each moment: to write an object may fail."""
-        self._lock = threading.Lock()
-
-    @property
-    def directory(self) -> Path:
-        """Programs must be able to read it, at this path."""
-        return Path(self._repository.path)
-
-    def commit(self, tree: SnapshotTree, *parents: str, subject: str = "Snapshot") -> str:
-        """A commit that holds the files of a snapshot. Returns its id."""
-        with self._lock:
-            for path in self._files.keys() - tree.files.keys():
-                self._index.remove(path)
-                del self._files[path]
-            for path, entry in tree.files.items():
-                if self._files.get(path) != entry:
-                    if entry.blob not in self._written:
-                        self._repository.create_blob(tree.contents.read(entry.blob))
-                        self._written.add(entry.blob)
-                    self._index.add(
-                        pygit2.IndexEntry(path, pygit2.Oid(hex=entry.blob), GIT_MODES[entry.mode])
-                    )
-                    self._files[path] = entry
-            author = pygit2.Signature("codeconvoy", "codeconvoy@localhost", 0, 0)
-            message = f"{subject} {tree.number}\n"
-            written = self._index.write_tree(self._repository)
-            return str(self._repository.create_commit(None, author, author, message, written, list(parents)))
+_LFS_CONFIG = """[filter "lfs"]
+\tclean = git-lfs clean -- %f
+\tsmudge = git-lfs smudge -- %f
+"""
+"""The filter is not `required`, so git also works in a sandbox without git-lfs."""
 
 
 def make_repository(
-    directory: Directory, commit: str, tracked: Iterable[str], index: bytes, objects: Path
+    directory: Directory, place: str, history: History, commit: str, tracked: Iterable[str], index: bytes
 ) -> None:
-    """Write the `.git` of a checkout.
+    """Write a git directory.
 
     Args:
         directory: the checkout.
-        commit: its only one.
-        tracked: its files.
+        place: the path of the git directory in it.
+        history: its objects and refs.
+        commit: the one that is checked out.
+        tracked: the files of that commit.
         index: as `index_of` makes it.
-        objects: the directory of `GitObjects`.
     """
-    for name, content in {
-        ".git/HEAD": _HEAD,
-        ".git/config": _CONFIG.encode(),
-        ".git/info/exclude": os.fsencode(generated_rules(tracked)),
-        ".git/objects/info/alternates": f"{objects}/objects\n".encode(),
-        _MAIN: f"{commit}\n".encode(),
-        ".git/index": index,
+    store = history.store.directory
+    directory.make_folder(f"{place}/refs/tags")
+    for name, text in {
+        "HEAD": f"ref: {history.branch}\n",
+        history.branch or "HEAD": f"{commit}\n",
+        "config": _CONFIG + (_LFS_CONFIG if (store / "lfs").exists() else ""),
+        "info/exclude": generated_rules(tracked),
+        "objects/info/alternates": f"{store}/objects\n",
+        "packed-refs": "".join(f"{target} {tag}\n" for tag, target in sorted(history.tags.items())),
+        "shallow": "".join(f"{end}\n" for end in shallow_commits(store)),
     }.items():
-        directory.write(name, content)
+        if text:
+            directory.write(f"{place}/{name}", os.fsencode(text))
+    directory.write(f"{place}/index", index)
+
+
+def make_submodule(
+    directory: Directory, path: str, submodule: Submodule, known: Mapping[str, os.stat_result]
+) -> None:
+    """Write the git directory of a submodule. `known` is as for `index_of`, by paths in the checkout."""
+    history, files = submodule.history, submodule.history.store.files
+    index = index_of(files, {name: known[whole] for name in files if (whole := f"{path}/{name}") in known})
+    make_repository(directory, submodule.git_directory, history, history.heads[0], files, index)
+    root = "../" * (path.count("/") + 1)
+    directory.write(f"{path}/.git", os.fsencode(f"gitdir: {root}{submodule.git_directory}\n"))
+
+
+def is_looking_back(directory: Directory, history: History, commit: str) -> bool:
+    """Whether a program has checked out an earlier commit than `commit`, as `git bisect` does."""
+    head = _commit_at(directory, ".git/HEAD")
+    return head != commit and _COMMIT.fullmatch(head) is not None and head in history.store.repo
 
 
 def current_branch(directory: Directory) -> tuple[str, str]:
@@ -118,16 +106,22 @@ def current_branch(directory: Directory) -> tuple[str, str]:
 
 
 def _commit_at(directory: Directory, branch: str) -> str:
-    return (directory.read(branch, 1024) or b"").decode("ascii", "replace").strip()
+    loose = directory.read(branch, 1024)
+    if loose is not None:
+        return loose.decode("ascii", "replace").strip()
+    packed = os.fsdecode(directory.read(".git/packed-refs", _MAX_INDEX_BYTES) or b"")
+    before, found, _ = packed.partition(f" {branch.removeprefix('.git/')}\n")
+    return before[-40:] if found else ""
 
 
 def move_repository(
-    directory: Directory, snapshots: tuple[str, str], branch: str, commit: str, index: bytes
+    directory: Directory, main: str, snapshots: tuple[str, str], branch: str, commit: str, index: bytes
 ) -> bool:
     """Give the `.git` of a checkout another commit and index. False if that is not possible now.
 
     Args:
         directory: the checkout.
+        main: the file of the branch that it began on.
         snapshots: the commits of the old snapshot and of the new one.
         branch: the file of the branch that is checked out.
         commit: what it shall hold: the new snapshot, or the program's own work on top.
@@ -138,8 +132,8 @@ def move_repository(
             flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
             os.close(os.open("index.lock", flags, 0o644, dir_fd=folder))
         directory.write(".git/index.lock", index)
-        if _commit_at(directory, _MAIN) == snapshots[0]:  # the program may go back to it
-            directory.write(_MAIN, f"{snapshots[1]}\n".encode())
+        if _commit_at(directory, main) == snapshots[0]:  # the program may go back to it
+            directory.write(main, f"{snapshots[1]}\n".encode())
         directory.write(branch, f"{commit}\n".encode())
         with directory.folder(".git") as folder:
             os.rename("index.lock", "index", src_dir_fd=folder, dst_dir_fd=folder)
@@ -150,38 +144,45 @@ def move_repository(
 class IndexChanges:
     """What a program has made of the index of its checkout: it decides about files that git ignores."""
 
-    def __init__(self, files: Iterable[str]) -> None:
+    def __init__(self, files: Files) -> None:
         """Takes the files that the index was written with."""
-        self._written, self._kept = frozenset(files), frozenset[str]()
         self._blobs: Mapping[str, bytes] = {}
         self.added = frozenset[str]()
         """As by `git add --force`."""
         self.removed = frozenset[str]()
         """As by `git rm --cached`."""
+        self.rewritten(files)
 
     def read(self, directory: Directory) -> None:
         """Look at the index of the checkout."""
-        blobs = _blobs_in(directory.read(".git/index", _MAX_INDEX_BYTES) or b"")
+        blobs = read_index(directory, ".git/index")
         names = self._written if blobs is None else frozenset(blobs)
         self._blobs = blobs or {}
         self.added = self._kept | (names - self._written)
         self.removed = (self.removed | self._written) - names
 
+    def moved_submodules(self) -> dict[str, str]:
+        """The submodules for which the program has staged another commit, with that commit."""
+        staged = {path: self._blobs[path].hex() for path in self._submodules if path in self._blobs}
+        return {path: commit for path, commit in staged.items() if commit != self._submodules[path]}
+
     def holds(self, path: str, entry: Entry | None) -> bool:
         """Whether a file has been added, or removed, as it is."""
         return self._blobs.get(path) == (None if entry is None else bytes.fromhex(entry.blob))
 
-    def rewritten(self, files: Iterable[str]) -> None:
+    def rewritten(self, files: Files) -> None:
         """Go on from another index, which holds these files."""
         self._written, self._kept = frozenset(files), self.added
+        self._submodules = {path: entry.blob for path, entry in files.items() if entry.mode is Mode.SUBMODULE}
 
     def keep(self, files: Iterable[str]) -> None:
         """Count files as added that an earlier index held."""
         self._kept |= frozenset(files)
 
 
-def _blobs_in(index: bytes) -> Mapping[str, bytes] | None:
+def read_index(directory: Directory, path: str) -> Mapping[str, bytes] | None:
     """The files in git's index, with the ids of their blobs; None: it can't be read."""
+    index = directory.read(path, _MAX_INDEX_BYTES) or b""
     if index[:8] not in (b"DIRC\0\0\0\2", b"DIRC\0\0\0\3"):
         return None
     blobs, at = dict[str, bytes](), 12
@@ -202,8 +203,9 @@ def index_of(files: Mapping[str, Entry], known: Mapping[str, os.stat_result]) ->
         files: what each holds in the commit.
         known: what the file system tells of those that hold the same in the checkout.
     """
-    made = [struct.pack(">4sLL", b"DIRC", 2, len(files))]
-    for name, path in sorted((os.fsencode(path), path) for path in files):
+    names = sorted((os.fsencode(path), path) for path in files if can_write(path))
+    made = [struct.pack(">4sLL", b"DIRC", 2, len(names))]
+    for name, path in names:
         entry, about = files[path], known.get(path)
         # Modification time, and size: git looks at nothing else here.
         seconds, size = (about.st_mtime_ns // 10**9, about.st_size) if about is not None else (0, 0)

@@ -11,19 +11,22 @@ import pygit2
 
 _GENERATED = """__pycache__/
 .venv/
-venv/
+/venv/
 node_modules/
 *.egg-info/
 .pytest_cache/
 .mypy_cache/
 .ruff_cache/
 .tox/
-.aider*
+.aider.chat.history.md
+.aider.input.history
+.aider.llm.history
+.aider.tags.cache*
 .DS_Store
 """
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
-_OF_PEOPLE = re.compile(r"(?<![^/])(?:venv|node_modules)(?=/)")
-"""Those of the rules that a repository may also hold files of: `Lib/venv` is a module of Python's."""
+_OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")
+"""Folders of those rules in which a repository may also track files, such as fixtures."""
 _SPECIAL = re.compile(r"([\\*?\[])")
 _LITERAL_NEGATION = re.compile(rb"(?m)^(![^*?\[\n]*?)(?<!\\)([\w.\x80-\xff])")
 """Up to the first character that may as well be in brackets."""
@@ -45,6 +48,11 @@ def _with_wildcards(rules: bytes) -> bytes:
     return _LITERAL_NEGATION.sub(rb"\1[\2]", rules)
 
 
+def _as_text(path: str) -> str:
+    """pygit2 takes no path that is not UTF-8."""
+    return path.encode(errors="replace").decode()
+
+
 class IgnoreRules:
     """libgit2's rules, on a tree that holds nothing but the `.gitignore` files. Made by `ignore_rules()`."""
 
@@ -55,6 +63,7 @@ class IgnoreRules:
 
     def add(self, folder: str, rules: bytes) -> None:
         """Add the content of a directory's `.gitignore`."""
+        folder = _as_text(folder)
         (self._tree / folder).mkdir(parents=True, exist_ok=True)
         (self._tree / folder / ".gitignore").write_bytes(_with_wildcards(rules))
 
@@ -63,6 +72,7 @@ class IgnoreRules:
         parent = path.rpartition("/")[0]
         if parent not in self._folders:
             self._folders[parent] = self.is_ignored(parent, is_folder=True)
+        path = _as_text(path)
         if is_folder:  # libgit2 looks whether it is one
             (self._tree / path).mkdir(parents=True, exist_ok=True)
         return self._folders[parent] or self._repository.path_is_ignored(path)

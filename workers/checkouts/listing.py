@@ -1,12 +1,18 @@
-"""Lists what is in a checkout, as `git add --all` would find it."""
+"""Lists what is in a checkout, as `git add --all` would find it.
 
+One thing differs: a folder with a `.git` of its own, as scaffolding tools make them, is an ordinary folder.
+git would add only a link to a commit that nobody else has.
+"""
+
+import contextlib
 import os
 import stat
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.paths import MAX_PATH_BYTES, is_normal
+from codeconvoy.schemas.paths import MAX_PATH_BYTES
+from codeconvoy.workers.checkouts.git_directory import read_index
 from codeconvoy.workers.checkouts.ignored import IgnoreRules, ignore_rules
 from codeconvoy.workers.sandbox.directory import Directory, read_at
 
@@ -25,6 +31,18 @@ class Listing:
     """Files and directories that git would ignore, without what is in these directories."""
     left_out: dict[str, str] = field(default_factory=dict)
     """What can't be a file of the repository, with the reason."""
+    work_trees: list[str] = field(default_factory=list)
+    """Folders that `git worktree add` has made, each with a final slash. They are copies of the project."""
+
+    def original(self, path: str) -> str:
+        """Return the path that a file of a linked work tree is a copy of; any other path as it is."""
+        return next((path.removeprefix(tree) for tree in self.work_trees if path.startswith(tree)), path)
+
+    def obstacle(self, path: str) -> str:
+        """Return why a file can't be proposed from where it is; empty if it can."""
+        return (
+            "" if self.original(path) == path else "it is in a linked work tree, not in the checkout itself"
+        )
 
 
 def list_files(directory: Directory, tracked: Collection[str], added: Collection[str] = ()) -> Listing:
@@ -39,9 +57,9 @@ def list_files(directory: Directory, tracked: Collection[str], added: Collection
         AgentError: there are too many files.
     """
     folders = {folder for path in tracked for folder in _parents(path)}
-    wanted = {*added, *(folder for path in added for folder in _parents(path))}
     with ignore_rules(tracked) as rules:
-        walk = _Walk(directory, frozenset(tracked), frozenset(folders), frozenset(wanted), rules)
+        walk = _Walk(directory, frozenset(tracked), frozenset(folders), rules)
+        walk.want(added)
         waiting = [""]
         while waiting:
             waiting += walk.visit(waiting.pop())
@@ -61,13 +79,16 @@ class _Walk:
         directory: Directory,
         tracked: frozenset[str],
         folders: frozenset[str],
-        wanted: frozenset[str],
         rules: IgnoreRules,
     ) -> None:
         self._directory, self._tracked, self._folders = directory, tracked, folders
-        self._wanted, self._rules = wanted, rules
+        self._wanted, self._rules = set[str](), rules
         self.found = Listing()
         self._seen = 0
+
+    def want(self, paths: Collection[str]) -> None:
+        """List these files even if git would ignore them."""
+        self._wanted.update(paths, *map(_parents, paths))
 
     def visit(self, folder: str) -> list[str]:
         """List the files of a directory. Returns the directories in it that are to be visited."""
@@ -76,19 +97,30 @@ class _Walk:
             with self._directory.folder(folder) as descriptor, os.scandir(descriptor) as entries:
                 names = {entry.name: entry for entry in entries}
                 if folder and folder not in self._folders and _GIT in names:
-                    self.found.left_out[folder] = "it is a repository of its own"
+                    self._note_repository(folder)
+                if _is_environment(folder, names) and folder not in self._folders:
+                    self.found.ignored.append(folder)
                     return []
-                if _is_file(names.get(".gitignore")) and (
-                    rules := read_at(descriptor, ".gitignore", _MAX_RULES_BYTES)
-                ):
+                if _is_file(names.get(_RULES)) and (rules := read_at(descriptor, _RULES, _MAX_RULES_BYTES)):
                     self._rules.add(folder, rules)
                 for name in names.keys() - {_GIT}:
                     path = f"{folder}/{name}" if folder else name
-                    if self._classify(path, names[name].stat(follow_symlinks=False)):
-                        below.append(path)
+                    # If one file has just gone, the others must not look deleted.
+                    with contextlib.suppress(FileNotFoundError):
+                        if self._classify(path, names[name].stat(follow_symlinks=False)):
+                            below.append(path)
         except (FileNotFoundError, NotADirectoryError):  # a running program has just removed it
             return below
         return below
+
+    def _note_repository(self, folder: str) -> None:
+        """Note a linked work tree, or the files that a nested repository tracks."""
+        if b"/.git/worktrees/" in (self._directory.read(f"{folder}/{_GIT}", _MAX_RULES_BYTES) or b""):
+            self.found.work_trees.append(f"{folder}/")
+        else:
+            self.want(
+                [f"{folder}/{path}" for path in read_index(self._directory, f"{folder}/{_GIT}/index") or ()]
+            )
 
     def _classify(self, path: str, about: os.stat_result) -> bool:
         """Note a file. Returns True for a directory that is to be visited."""
@@ -97,8 +129,8 @@ class _Walk:
             raise AgentError(f"there are more than {MAX_FILES} files in its checkout")
         is_folder = stat.S_ISDIR(about.st_mode)
         if path not in (self._folders if is_folder else self._tracked):
-            if len(path) > MAX_PATH_BYTES or not is_normal(path):
-                self.found.left_out[path[:MAX_PATH_BYTES]] = "its name can't be used in a repository"
+            if len(os.fsencode(path)) > MAX_PATH_BYTES:
+                self.found.left_out[path[:MAX_PATH_BYTES]] = f"its path is over {MAX_PATH_BYTES} bytes"
                 return False
             if path not in self._wanted and self._rules.is_ignored(path, is_folder=is_folder):
                 self.found.ignored.append(path)
@@ -107,9 +139,14 @@ class _Walk:
             return True
         if stat.S_ISREG(about.st_mode) or stat.S_ISLNK(about.st_mode):
             self.found.files[path] = about
-        else:
+        elif path in self._tracked:  # a new socket or pipe holds no work, and git skips it, too
             self.found.left_out[path] = "it is no regular file"
         return False
+
+
+def _is_environment(folder: str, names: Collection[str]) -> bool:
+    """Whether a folder is a virtual environment of Python's. `venv` is also a name for source code."""
+    return folder.rpartition("/")[2] == "venv" and "pyvenv.cfg" in names
 
 
 def _is_file(entry: "os.DirEntry[str] | None") -> bool:

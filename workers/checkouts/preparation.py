@@ -130,7 +130,11 @@ class Preparations:
                 environment = await ways.to_internet(self._refused)
                 argv = ["/bin/sh", "-c", command]
                 session = await sandbox.start(
-                    argv, environment, stderr=asyncio.subprocess.STDOUT, directory=directory
+                    argv,
+                    environment,
+                    read_only=tree.shared,
+                    stderr=asyncio.subprocess.STDOUT,
+                    directory=directory,
                 )
                 code, tail = await log.record(command, session, limits.output_bytes)
             finally:

@@ -4,68 +4,127 @@ Only objects of the repository are read, so no hook, filter or setting of it has
 """
 
 import asyncio
+import logging
+import os
 import time
+import weakref
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
-from pathlib import Path, PurePosixPath
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from pathlib import Path
 
 import pygit2
 
-from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
+from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.checkouts.conversions import LFS, Conversions
+from codeconvoy.workers.checkouts.git_directory import index_of, make_repository, make_submodule
+from codeconvoy.workers.checkouts.lfs import MAX_POINTER_BYTES, Pointer
+from codeconvoy.workers.checkouts.names import can_link, can_write, collide
+from codeconvoy.workers.checkouts.object_store import History
+from codeconvoy.workers.checkouts.repositories import Repositories, Submodule
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.git.trees import files_of
+from codeconvoy.workers.git.trees import Files
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.directory import Directory
 
-MAX_TREE_BYTES = 2 * 1024**3
-MAX_TREE_FILES = 200_000
 _PAGE = 4096
 _KEPT = 4
 """Workspaces whose contents are kept."""
 _SPARE = 64 * 1024**2
 """Bytes of contents that no snapshot needs any more, at least, before they are given up."""
 
+logger = logging.getLogger(__name__)
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(frozen=True)
 class SnapshotTree:
-    """All files of a snapshot that a checkout can hold."""
+    """A snapshot as `git clone --recurse-submodules` would check it out."""
 
     number: int
     """The last change that it holds."""
-    files: Mapping[str, Entry]
+    files: Files
+    """All files of a checkout, including those of its submodules."""
     contents: ContentFile
-    """Of these files."""
-    left_out: Mapping[str, Entry]
-    """Submodules, symlinks that lead out, and names that no file key may hold."""
+    """The blobs of these files."""
+    left_out: Files
+    """The entries that are not written as files: submodules, and what git would refuse to check out."""
+    repositories: Repositories
+    history: History
+    submodules: Mapping[str, Submodule]
+    inherited: Conversions
+    """The conversions of the tree that this one was made from. They are reused if the rules are the same."""
+    missing: Mapping[str, str]
+    """Submodules and LFS files whose content is unavailable, with the reason and the remedy."""
 
     @property
+    def shared(self) -> tuple[str, ...]:
+        """The directories that git needs to read in a sandbox. They exist as long as this object does."""
+        return (str(self.repositories.directory),)
+
+    @cached_property
+    def conversions(self) -> Conversions:
+        """The conversions that the snapshot's `.gitattributes` ask for."""
+        rules = {path: self.contents.read(self.files[path].blob) for path in attribute_files(self.files)}
+        return self.inherited.under(rules, self.submodules)
+
+    @cached_property
+    def committed(self) -> Files:
+        """The entries of the snapshot's commit, in which each submodule is one entry."""
+        if not self.left_out:
+            return self.files
+        inner = tuple(f"{path}/" for path in self.submodules)
+        entries = {**self.left_out, **self.files}
+        return {path: entry for path, entry in entries.items() if not path.startswith(inner)}
+
+    @cached_property
     def size(self) -> int:
         """Bytes of memory that all files take, in whole pages."""
-        lengths = (self.contents.length(entry.blob) for entry in self.files.values())
+        lengths = (self.contents.length(entry.blob) for entry in self._on_disk().values())
         return sum(-(-length // _PAGE) * _PAGE for length in lengths)
 
-    def replaced_by(self, path: str) -> str | None:
-        """What a new file would take the place of, though nobody sees it in a checkout: a submodule at a
-        directory of its path, for example."""
-        return next((other for other in self.left_out if _collide(path, other)), None)
+    def commit(self, *parents: str, subject: str = "Snapshot") -> str:
+        """Return the id of a commit with these files, by default on top of the commits of people."""
+        store, heads = self.history.store, self.history.heads
+        return store.commit(self.committed, self.contents, parents or heads, f"{subject} {self.number}")
 
-    def write(self, path: Path) -> None:
-        """Write all files to an empty directory."""
+    def obstacle(self, path: str) -> str:
+        """Return why no proposal can name this path; empty if one can."""
+        for other, entry in self.left_out.items():
+            if path == other or collide(path, other):
+                if entry.mode is Mode.SUBMODULE:
+                    return f"{other!a} is a submodule, which needs a job on its own repository"
+                return f"it would replace {other!a}, which can't be checked out"
+        return "" if is_normal(path) else "its name is reserved by git, or is not portable"
+
+    def write(self, path: Path) -> dict[str, os.stat_result]:
+        """Write all files and a `.git` to an empty directory. Returns the status of each file."""
         with Directory(path) as directory:
-            directory.write_all(self.files, self.contents, time.time_ns())
+            written = directory.write_all(self._on_disk(), self.contents, time.time_ns())
+            index = index_of(self.committed, written)
+            make_repository(directory, ".git", self.history, self.commit(), self.committed, index)
+            for name, entry in self.left_out.items():
+                if entry.mode is Mode.SUBMODULE and can_write(name):
+                    directory.make_folder(name)
+            for name, submodule in self.submodules.items():
+                make_submodule(directory, name, submodule, written)
+        return written
 
     def with_file(self, path: str, content: bytes) -> "SnapshotTree":
         """The same files and one more, or one with another content."""
         blob = blob_id(content)
         self.contents.add(blob, content)
-        files = {name: entry for name, entry in self.files.items() if not _collide(name, path)}
-        return SnapshotTree(self.number, {**files, path: Entry(blob=blob)}, self.contents, self.left_out)
+        files = {name: entry for name, entry in self.files.items() if not collide(name, path)}
+        return replace(self, files={**files, path: Entry(blob=blob)})
+
+    def _on_disk(self) -> Files:
+        return {**self.files, **self.conversions.on_disk(self.files, self.contents)}
 
 
 @dataclass(slots=True)
@@ -73,12 +132,10 @@ class _Known:
     """What was read of a workspace."""
 
     commit: str
-    files: dict[str, Entry]
-    """Of the snapshot `number`."""
-    number: int
+    repositories: Repositories
     contents: ContentFile
-    base: Mapping[str, Entry]
-    """Of the commit."""
+    newest: SnapshotTree | None = None
+    """The next snapshot is read as a difference from this one."""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -89,6 +146,9 @@ class Snapshots:
         self._files = files
         self._known: dict[str, _Known] = {}
         """The last used one at the end."""
+        self._in_use = weakref.WeakValueDictionary[tuple[str, str], Repositories]()
+        """By workspace and base commit. A running sandbox can't be shown another directory."""
+        self._opening = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     async def read(self, workspace: str, number: int) -> SnapshotTree:
         """The files after a change.
@@ -102,21 +162,42 @@ class Snapshots:
             BadInput: the tree is too large, or the repository can't be read.
             Unavailable: a content is neither on the log nor in the repository.
         """
-        known = await self._of(workspace)
+        async with self._opening.setdefault(workspace, asyncio.Lock()):
+            known = await self._of(workspace)
         async with known.lock:
-            since, files = (known.number, known.files) if number >= known.number else (0, known.base)
-            changes = await self._files.workspaces.changes(workspace, since, number)
-            changed = changed_since({}, changes)
-            files = {path: entry for path, entry in files.items() if path not in changed}
-            files |= {path: file.entry for path, file in changed.items() if file.entry is not None}
-            await self._load(workspace, known, files, changed.values())
-            if number >= known.number:
-                known.number, known.files = number, files
-            tree = await asyncio.to_thread(_tree, number, files, known.contents)
+            newest = known.newest
+            if newest is not None and number < newest.number:
+                return await self._read(workspace, known, None, number)
+            if newest is not None and number == newest.number and not newest.missing:
+                history = await asyncio.to_thread(known.repositories.history, newest.history.heads)
+                if history == newest.history:
+                    return newest
+            known.newest = tree = await self._read(workspace, known, newest, number)
+            if tree.missing and (newest is None or tree.missing != newest.missing):
+                logger.warning(
+                    "checkouts of workspace %s are incomplete: %s", workspace, describe_missing(tree)
+                )
             # Later reads load only what has changed since the newest snapshot: its contents stay.
-            if number == known.number and known.contents.size > 2 * tree.size + _SPARE:
+            if known.contents.size > 2 * await asyncio.to_thread(lambda: tree.size) + _SPARE:
                 known.contents = await asyncio.to_thread(_only, tree)
             return tree
+
+    async def _read(
+        self, workspace: str, known: _Known, older: SnapshotTree | None, number: int
+    ) -> SnapshotTree:
+        """Apply the changes since an older snapshot, or since the base commit."""
+        repositories = known.repositories
+        changes = await self._files.workspaces.changes(workspace, older.number if older else 0, number)
+        heads = older.history.heads if older else (known.commit,)
+        taken = [change.commit for change in changes if change.commit]
+        heads, unlisted = await asyncio.to_thread(repositories.take_in, heads, taken)
+        changed = changed_since({}, changes)
+        entries: dict[str, Entry | None] = dict(older.committed if older else repositories.store.files)
+        entries |= {path: after for path, (_, after) in unlisted.items()}
+        entries |= {path: file.entry for path, file in changed.items()}
+        files = {path: entry for path, entry in entries.items() if entry is not None}
+        await self._load(workspace, known, files, changed.values())
+        return await asyncio.to_thread(_tree, known, number, files, heads)
 
     async def _of(self, workspace: str) -> _Known:
         """What is known of a workspace: at first its base commit."""
@@ -125,16 +206,17 @@ class Snapshots:
             raise AgentError(f"workspace {workspace!r} is not open", retryable=True)
         known = self._known.pop(workspace, None)
         if known is None or known.commit != view.base.commit:
-            repository, commit = view.base.repository, view.base.commit
+            base, cache = view.base, self._files.cache
 
             def begin() -> _Known:
-                repo = open_source(repository, commit, self._files.cache).repo
-                base = files_of(repo, commit)
-                return _Known(commit, base, 0, ContentFile(_size(repo, base)), base)
+                found = self._in_use.get((workspace, base.commit))
+                if found is None:
+                    source = open_source(base.repository, base.commit, cache)
+                    found = Repositories(source, base.ref, cache, self._files.submodule_hosts)
+                return _Known(base.commit, found, ContentFile(found.size))
 
-            begun = await asyncio.to_thread(begin)
-            known = self._known.pop(workspace, begun)  # somebody else may have been quicker
-            known = known if known.commit == commit else begun
+            known = await asyncio.to_thread(begin)
+            self._in_use[workspace, base.commit] = known.repositories
         self._known[workspace] = known
         for oldest in list(self._known)[:-_KEPT]:
             del self._known[oldest]
@@ -148,10 +230,10 @@ class Snapshots:
         for file in await self._files.workspaces.contents(workspace, missing):
             if file.content is not None and file.entry is not None:
                 known.contents.add(file.entry.blob, file.content)
-        blobs = {entry.blob for entry in files.values() if entry.mode is not Mode.SUBMODULE}
-        wanted = [blob for blob in blobs if blob not in known.contents]
+        wanted = await asyncio.to_thread(_copy_blobs, known.repositories.store.repo, files, known.contents)
         if not wanted:
             return
+        # A large commit is taken in by several changes, and only the last one names it.
         view = await self._files.workspaces.view(workspace)
         if view is None:
             raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
@@ -164,39 +246,80 @@ class Snapshots:
         await asyncio.to_thread(load)
 
 
-def _size(repo: pygit2.Repository, files: Mapping[str, Entry]) -> int:
-    """Bytes of all files.
+def read_commit(
+    repository: str, ref: str, cache: Path, submodule_hosts: tuple[str, ...] = ()
+) -> SnapshotTree:
+    """Read the snapshot that a new workspace at this ref would begin with.
 
     Raises:
-        BadInput: they are too many or too large, or one is missing.
+        BadInput: the tree is too large, or the repository can't be read.
+        Unavailable: a remote can't be reached.
     """
-    size = 0
-    if len(files) <= MAX_TREE_FILES:
-        blobs = (entry.blob for entry in files.values() if entry.mode is not Mode.SUBMODULE)
-        try:
-            size = sum(repo.odb.read_header(blob)[1] for blob in blobs)
-        except KeyError as error:
-            reason = "this clone lacks some of its files: it is a partial one"
-            remedy = "Check out all of them (git sparse-checkout disable), or give a full clone"
-            raise BadInput("repository", reason, remedy) from error
-    if len(files) > MAX_TREE_FILES or size > MAX_TREE_BYTES:
-        limit = f"{MAX_TREE_FILES} files or {MAX_TREE_BYTES} bytes"
-        raise BadInput("repository", f"its tree is over {limit}", "Work on a part of it")
-    return size
+    source = open_source(repository, ref, cache)
+    repositories = Repositories(source, ref, cache, submodule_hosts)
+    known, store = _Known(source.commit, repositories, ContentFile(repositories.size)), repositories.store
+    _copy_blobs(store.repo, store.files, known.contents)
+    return _tree(known, 0, store.files, (source.commit,))
 
 
-def _tree(number: int, files: Mapping[str, Entry], contents: ContentFile) -> SnapshotTree:
-    """The files that a checkout can hold."""
-    held: dict[str, Entry] = {}
-    for path, entry in files.items():
-        is_held = is_normal(path) and entry.mode is not Mode.SUBMODULE
-        if is_held and entry.mode is Mode.SYMLINK:
-            is_held = stays_inside(path, contents.read(entry.blob))
-        if is_held:
-            held[path] = entry
-    return SnapshotTree(
-        number, held, contents, {path: entry for path, entry in files.items() if path not in held}
+def describe_missing(tree: SnapshotTree) -> str:
+    """Name the content that a checkout lacks: a line for each reason."""
+    paths: dict[str, list[str]] = {}
+    for path, reason in sorted(tree.missing.items()):
+        paths.setdefault(reason, []).append(path)
+    return "\n".join(
+        f"{first!a}{f' and {len(more)} more' if more else ''}: {reason}"
+        for reason, (first, *more) in paths.items()
     )
+
+
+def _copy_blobs(repo: pygit2.Repository, files: Files, contents: ContentFile) -> set[str]:
+    """Add the blobs of these files to the contents. Returns those that the repository lacks."""
+    lacking: set[str] = set()
+    for entry in files.values():
+        if entry.mode is not Mode.SUBMODULE and entry.blob not in contents:
+            if isinstance(blob := repo.get(entry.blob), pygit2.Blob):
+                contents.add(entry.blob, blob.data)
+            else:
+                lacking.add(entry.blob)
+    return lacking
+
+
+def _tree(known: _Known, number: int, committed: Files, heads: tuple[str, ...]) -> SnapshotTree:
+    """Add history, submodules and LFS content to the entries of a snapshot."""
+    repositories, contents = known.repositories, known.contents
+    submodules, entries = repositories.submodules(committed), dict(committed)
+    for folder, submodule in submodules.found.items():
+        store = submodule.history.store
+        _copy_blobs(store.repo, store.files, contents)
+        entries |= {f"{folder}/{path}": entry for path, entry in store.files.items()}
+    files = {path: entry for path, entry in entries.items() if _is_file(path, entry, contents)}
+    tree = SnapshotTree(
+        number=number,
+        files=files,
+        contents=contents,
+        left_out={path: entry for path, entry in entries.items() if path not in files},
+        repositories=repositories,
+        history=repositories.history(heads),
+        submodules=submodules.found,
+        inherited=known.newest.conversions if known.newest else Conversions(repositories.lfs),
+        missing={},
+    )
+    pointers = {
+        path: pointer
+        for path, how in tree.conversions.find(files).items()
+        if how.driver == LFS and contents.length(files[path].blob) < MAX_POINTER_BYTES
+        if (pointer := Pointer.parse(contents.read(files[path].blob)))
+    }
+    missing = submodules.missing | repositories.copy_lfs(pointers, submodules.found)
+    return replace(tree, inherited=tree.conversions, missing=missing)
+
+
+def _is_file(path: str, entry: Entry, contents: ContentFile) -> bool:
+    """Whether an entry is written as a file or a symlink."""
+    if entry.mode is Mode.SUBMODULE or not can_write(path):
+        return False
+    return entry.mode is not Mode.SYMLINK or can_link(contents.read(entry.blob))
 
 
 def _only(tree: SnapshotTree) -> ContentFile:
@@ -205,22 +328,3 @@ def _only(tree: SnapshotTree) -> ContentFile:
     for entry in tree.files.values():
         contents.add(entry.blob, tree.contents.read(entry.blob))
     return contents
-
-
-def _collide(path: str, other: str) -> bool:
-    """True if one of two paths would have to be a directory."""
-    return path.startswith(f"{other}/") or other.startswith(f"{path}/")
-
-
-def stays_inside(path: str, destination: bytes) -> bool:
-    """True if a symlink at `path` can't lead out of the tree, whatever else the tree holds.
-
-    It may go up first, then only down: `a/../..` could go up from wherever the symlink `a` leads.
-    """
-    parts = [part for part in destination.split(b"/") if part not in (b"", b".")]
-    up = 0
-    while up < len(parts) and parts[up] == b"..":
-        up += 1
-    depth = len(PurePosixPath(path).parts) - 1
-    is_relative = bool(destination) and not destination.startswith(b"/")
-    return is_relative and up <= depth and b".." not in parts[up:] and b"\0" not in destination

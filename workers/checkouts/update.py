@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.resolution.standalone import MergeResult, mark_conflicts, merge_files
@@ -68,7 +69,9 @@ def plan_move(
     moved = {
         path for path in old.files.keys() | new.files.keys() if old.files.get(path) != new.files.get(path)
     }
-    paths = moved | edits.keys()
+    # No program's edit has such a path, and libgit2 would refuse some of them.
+    unlisted = {path: new.files.get(path) for path in moved if not is_normal(path)}
+    paths = (moved - unlisted.keys()) | edits.keys()
     base = {path: old.files[path] for path in paths if path in old.files}
     others = {path: new.files[path] for path in paths if path in new.files}
     mine = {path: entry for path, entry in base.items() if path not in edits}
@@ -83,7 +86,7 @@ def plan_move(
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
     if tree.clashes:
         tree = _unite(tree, new)
-    move, wanted = Move(new), dict(tree.files)
+    move, wanted = Move(new, unlisted), dict(tree.files)
     for file in tree.merged:
         move.merged.append(file.path)
         new.contents.add(wanted[file.path].blob, file.content)

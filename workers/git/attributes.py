@@ -54,6 +54,10 @@ class Attributes:
         named = self._get(path, "filter")
         return named if isinstance(named, str) else ""
 
+    def is_crlf(self, path: str) -> bool:
+        """Whether git checks a text file out with CRLF line ends."""
+        return self._get(path, "eol") == "crlf" and self._get(path, "text") is not False
+
     def is_union(self, path: str) -> bool:
         """Whether git keeps the lines of both sides if they conflict (`merge=union`)."""
         return self._get(path, "merge") == "union"
@@ -78,7 +82,7 @@ class Attributes:
             text = self._get(path, "crlf")  # its older name
         if text == "input" or (text is None and self._get(path, "eol") in ("lf", "crlf")):
             text = True
-        if text == "auto" and (_is_binary(content) or _CRLF in before()):
+        if text == "auto" and (is_binary(content) or _CRLF in before()):
             return content
         return content.replace(_CRLF, b"\n") if text in (True, "auto") else content
 
@@ -92,7 +96,7 @@ def names_above(paths: Iterable[str]) -> tuple[str, ...]:
     return tuple(str(folder / FILE_NAME) for folder in sorted(folders))
 
 
-def _is_binary(content: bytes) -> bool:
+def is_binary(content: bytes) -> bool:
     """Whether git takes the content for binary where it converts line ends (convert.c)."""
     if b"\0" in content or content.count(b"\r") > content.count(_CRLF):
         return True

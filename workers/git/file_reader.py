@@ -16,6 +16,8 @@ class FileReader:
     workspaces: Workspaces
     cache: Path
     """The directory in which mirrors of URLs are kept."""
+    submodule_hosts: tuple[str, ...] = ()
+    """The hosts from which submodules may be fetched."""
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
         """These files as one change left them, which holds the change `after`.

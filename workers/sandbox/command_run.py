@@ -48,6 +48,7 @@ async def run(
     fill: Callable[[Path], None],
     limits: Limits,
     *,
+    read_only: Sequence[str] = (),
     layers: Mapping[str, Path] | None = None,
     unsandboxed: bool = False,
     tests: bool = True,
@@ -61,6 +62,7 @@ async def run(
         command: arguments, or a line for /bin/sh.
         fill: writes the checkout to the directory that it is given.
         limits: what the command may use; at the time limit all of its processes are killed.
+        read_only: directories of the host that it may read.
         layers: directories of the host that it finds in its checkout, see `Sandbox.start`.
         unsandboxed: run it even if the sandbox or one of its limits is unavailable.
         tests: the command's purpose is to run tests, so it has failed if none was reported as passed.
@@ -84,6 +86,7 @@ async def run(
                 session = await place.start(
                     argv,
                     report.environment,
+                    read_only=read_only,
                     layers=layers,
                     stderr=asyncio.subprocess.STDOUT,
                     directory=directory,

@@ -62,18 +62,13 @@ class CodingAgentTasks(Executor):
             unsandboxed: run agents even if there is no sandbox here.
         """
         self._tools, self._proxy, self._records = tools, proxy, records
-        self._scratch = ScratchDirectory()
-        self._objects = self._scratch.path / "objects"
-        """Those of git. Agents may read them, in contrast to what is above."""
-        self._objects.mkdir()
-        self._checkouts = Checkouts(files, self._objects)
+        self._checkouts = Checkouts(files)
         self._preparations = Preparations(files.cache, refused, unsandboxed=unsandboxed)
         self._refused, self._unsandboxed = refused, unsandboxed
 
     @override
     async def close(self) -> None:
         await self._proxy.close()
-        await asyncio.to_thread(self._scratch.remove)
 
     @override
     async def execute(self, task: Task) -> Proposed:
@@ -175,7 +170,6 @@ class CodingAgentTasks(Executor):
             calls=calls,
             url=url,
             variables=variables,
-            objects=str(self._objects),
             prepared=prepared,
         )
 

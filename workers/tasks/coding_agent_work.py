@@ -35,7 +35,6 @@ from codeconvoy.workers.agents.coding.progress import Activity, Begun, RedisActi
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
-from codeconvoy.workers.checkouts.filtered import without_filtered
 from codeconvoy.workers.checkouts.own_commits import own_commit_messages
 from codeconvoy.workers.checkouts.preparation import Prepared
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict
@@ -92,8 +91,6 @@ class AgentWork:
     """Where the agent reaches its model; empty: it uses a login, past the worker."""
     variables: Mapping[str, str]
     """Of its environment, besides those of its preset."""
-    objects: str
-    """The directory of git's objects, which its checkout refers to."""
     prepared: Prepared | None
     """What the job's command has installed."""
     conflicts: Mapping[str, str] = field(default_factory=dict)
@@ -135,7 +132,6 @@ class AgentWork:
                 raise failure
             conflicts = await self.checkout.mark_conflicts()
             made = await self.checkout.collect()
-            made = await asyncio.to_thread(without_filtered, made, self.checkout.tree)
             flaws = await asyncio.to_thread(self._flaws, made, conflicts)
             objection = objection_to(self.task, ended, made, flaws) or await self._failed_check(made)
             self.objection = objection.message if objection else ""
@@ -237,7 +233,7 @@ class AgentWork:
         session = await self.sandbox.start(
             (program.path, *start.argv[1:]),
             {"PATH": program.search_path, **self.variables, **start.environment},
-            read_only=(*program.read_only, self.objects),
+            read_only=(*program.read_only, *self.checkout.tree.shared),
             layers=self.prepared.layers if self.prepared is not None else None,
         )
         turn = AgentTurn(

@@ -71,6 +71,7 @@ class SnapshotCommands:
             command,
             fill,
             _limits_on(tree, seconds),
+            read_only=tree.shared,
             layers=prepared.layers if prepared is not None else None,
             unsandboxed=self.unsandboxed,
             tests=tests,

@@ -81,9 +81,11 @@ def objection_to(
         found = [f"{path}: {'; '.join(those)}" for path, those in flaws.items()]
         return Objection(messages.listed(found), messages.flaws_message(found))
     has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
-    if lost := _moved_away(made) if has_work else made.left_out:
-        named = messages.listed(messages.with_reasons(lost))
-        return Objection(f"what it made can't be taken: {named}", messages.left_out_message(named))
+    if made.left_out:
+        named = messages.listed(messages.with_reasons(made.left_out))
+        return Objection(
+            f"what it made can't be taken: {named}", messages.left_out_message(named), is_final=True
+        )
     if not has_work:
         said = progress.summary.strip()[:MAX_REASON_CHARS]
         reason = (
@@ -98,12 +100,6 @@ def _excess(made: Collected) -> str:
     if unread := [path for path, why in made.left_out.items() if why == TOO_LARGE]:
         return too_many_bytes({edit.path: len(edit.content) for edit in made.edits if edit.content}, unread)
     return too_many_files([edit.path for edit in made.edits])
-
-
-def _moved_away(made: Collected) -> Mapping[str, str]:
-    """Files that can't be taken and whose old place is empty: without them, a file would be lost."""
-    deleted = {edit.path.rpartition("/")[2] for edit in made.edits if edit.after is None}
-    return {path: why for path, why in made.left_out.items() if path.rpartition("/")[2] in deleted}
 
 
 def failed_check(command: str, output: str) -> Objection:

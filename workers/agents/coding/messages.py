@@ -134,8 +134,9 @@ def too_large_message(excess: str) -> str:
 def left_out_message(named: str) -> str:
     """Files that the task needs and that can't be taken."""
     return (
-        f"These files can't be taken: {named}. Do the task in another way, and put back what you have moved "
-        f"there. If there is no other way, end with a line that says {NOTHING_TO_DO}, and why."
+        f"These files can't be taken: {named}. If the task can be done without these edits, undo them, and "
+        "put back what you have moved there. If the task needs them, change nothing more and end: the user "
+        "then gets all of your edits as a patch."
     )
 
 

@@ -1,0 +1,192 @@
+"""Gathers what checkouts need from a workspace's repository: history, tags, submodules and LFS content."""
+
+import weakref
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from tempfile import mkdtemp
+
+import pygit2
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.checkouts.lfs import LfsContents, Pointer
+from codeconvoy.workers.checkouts.names import can_write
+from codeconvoy.workers.checkouts.object_store import History, ObjectStore
+from codeconvoy.workers.checkouts.submodules import FILE_NAME, Declared, open_submodule, read_declared
+from codeconvoy.workers.git.contents import read_blob
+from codeconvoy.workers.git.history import common_directory, find_history, keep_history
+from codeconvoy.workers.git.incoming import Differences, contains, incoming
+from codeconvoy.workers.git.source import Source, fetch_commits
+from codeconvoy.workers.git.trees import Files, files_of
+from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
+
+MAX_TREE_BYTES = 2 * 1024**3
+MAX_TREE_FILES = 200_000
+
+
+@dataclass(frozen=True, slots=True)
+class Submodule:
+    """A submodule at the commit that its superproject names."""
+
+    source: Source
+    history: History
+    git_directory: str
+    """The path of its git directory in a checkout."""
+    size: int
+    """Bytes of its files."""
+
+
+@dataclass(frozen=True, slots=True)
+class Submodules:
+    """The submodules of a snapshot at any depth, by their paths in a checkout, outer ones first."""
+
+    found: dict[str, Submodule] = field(default_factory=dict)
+    missing: dict[str, str] = field(default_factory=dict)
+    """Those that stay empty, with the reason and the remedy."""
+
+
+class Repositories:
+    """The object stores of a workspace and its submodules. They stay on disk while this object exists."""
+
+    def __init__(self, source: Source, ref: str, cache: Path, hosts: Collection[str]) -> None:
+        """Make the store of the base commit.
+
+        Args:
+            source: the repository at the workspace's base commit.
+            ref: the ref that the workspace follows.
+            cache: the worker's cache.
+            hosts: those from which submodules may be fetched.
+        """
+        self._source, self._cache, self._hosts = source, cache, hosts
+        # In the cache, since hard links need one file system.
+        parent = cache.resolve() / "checkouts"
+        parent.mkdir(parents=True, exist_ok=True)
+        remove_left_over([parent])
+        scratch = ScratchDirectory(parent)
+        weakref.finalize(self, scratch.remove)
+        self.directory = scratch.path / "stores"
+        """Holds all stores. Programs must be able to read it, at this path."""
+        self.directory.mkdir()
+        self.directory.chmod(0o755)
+        self.store = self._new_store(source)
+        self.size = _measure(self.store.repo, self.store.files, MAX_TREE_BYTES)
+        """Bytes of the files of the base commit."""
+        self.lfs = LfsContents()
+        self._branch = _branch_of(source.repo, ref)
+        self._submodules: dict[tuple[str, str], Submodule] = {}
+
+    def take_in(self, heads: tuple[str, ...], commits: Iterable[str]) -> tuple[tuple[str, ...], Differences]:
+        """Add commits of people to the store, unless they are lost.
+
+        Returns:
+            The heads after these commits, and their changes to files that the log can't name.
+        """
+        unlisted: dict[str, tuple[Entry | None, Entry | None]] = {}
+        for commit in filter(self._add, commits):
+            repo = self.store.repo
+            if (found := incoming(repo, commit, heads)) is not None:
+                unlisted |= {path: sides for path, sides in found.items() if not is_normal(path)}
+                heads = (commit, *(head for head in heads if not contains(repo, commit, head)))
+        return heads, unlisted
+
+    def history(self, heads: tuple[str, ...]) -> History:
+        """Return the history up to these commits, with the tags that the repository has now."""
+        return History(self.store, heads, self.store.copy_tags(self._source.repo), self._branch)
+
+    def submodules(self, files: Files) -> Submodules:
+        """Return the submodules of a snapshot.
+
+        Raises:
+            Unavailable: an allowed host can't be reached.
+        """
+        result, room = Submodules(), MAX_TREE_BYTES - self.size
+        waiting = [("", files, Submodule(self._source, History(self.store, (), {}), ".git", self.size))]
+        while waiting:
+            folder, inside, parent = waiting.pop()
+            for name, entry in inside.items():
+                if entry.mode is not Mode.SUBMODULE or not can_write(name):
+                    continue
+                path = folder + name
+                try:
+                    found = self._submodules.get((path, entry.blob)) or self._open(parent, inside, name, room)
+                except BadInput as bad:
+                    result.missing[path] = f"the submodule is empty: {bad.reason}. {bad.remedy}"
+                    continue
+                result.found[path] = self._submodules[path, entry.blob] = found
+                room -= found.size
+                waiting.append((f"{path}/", found.history.store.files, found))
+        return result
+
+    def copy_lfs(
+        self, pointers: Mapping[str, Pointer], submodules: Mapping[str, Submodule]
+    ) -> dict[str, str]:
+        """Copy the contents of LFS files, small ones first. Returns the other paths, with the reason."""
+        missing: dict[str, str] = {}
+        for path, pointer in sorted(pointers.items(), key=lambda item: item[1]):
+            source, store = self._source, self.store
+            for folder, submodule in submodules.items():
+                if path.startswith(f"{folder}/"):
+                    source, store = submodule.source, submodule.history.store
+            if reason := self.lfs.copy(pointer, _lfs_directory(source.repo), store.directory):
+                missing[path] = f"it is a pointer: {reason}"
+        return missing
+
+    def _add(self, commit: str) -> bool:
+        """Add the history of a commit to the store. False if the commit is lost."""
+        if commit not in self.store.repo:
+            fetch_commits(self._source, [commit])
+            if commit not in self._source.repo and find_history(commit, self._cache) is None:
+                return False
+            self.store.add(keep_history(self._source.repo, commit, self._cache))
+        return True
+
+    def _open(self, parent: Submodule, files: Files, path: str, room: int) -> Submodule:
+        declared = Declared(path, path)
+        if (entry := files.get(FILE_NAME)) is not None:
+            declared = read_declared(read_blob(parent.history.store.repo, entry.blob)).get(path, declared)
+        if not can_write(declared.name):
+            declared = replace(declared, name=path)
+        source = open_submodule(parent.source, declared, files[path].blob, self._hosts, self._cache)
+        size = _measure(source.repo, files_of(source.repo, source.commit), room)
+        store = self._new_store(source)
+        history = History(store, (source.commit,), store.copy_tags(source.repo))
+        return Submodule(source, history, f"{parent.git_directory}/modules/{declared.name}", size)
+
+    def _new_store(self, source: Source) -> ObjectStore:
+        kept = keep_history(source.repo, source.commit, self._cache)
+        return ObjectStore(Path(mkdtemp(".git", "", self.directory)), kept, source.commit)
+
+
+def _measure(repo: pygit2.Repository, files: Files, room: int) -> int:
+    """Return the bytes of all files.
+
+    Raises:
+        BadInput: they are too many or take more than `room`, or one is missing.
+    """
+    size = 0
+    if len(files) <= MAX_TREE_FILES:
+        blobs = (entry.blob for entry in files.values() if entry.mode is not Mode.SUBMODULE)
+        try:
+            size = sum(repo.odb.read_header(blob)[1] for blob in blobs)
+        except KeyError as error:
+            reason = "this clone lacks some of its files: it is a partial one"
+            remedy = "Check out all of them (git sparse-checkout disable), or give a full clone"
+            raise BadInput("repository", reason, remedy) from error
+    if len(files) > MAX_TREE_FILES or size > room:
+        limit = f"{MAX_TREE_FILES} files or {MAX_TREE_BYTES} bytes"
+        raise BadInput("repository", f"a checkout would be over {limit}", "Work on a part of it")
+    return size
+
+
+def _branch_of(repo: pygit2.Repository, ref: str) -> str:
+    """The branch that checkouts are on: the workspace's ref if that is a branch, else `main`."""
+    name = f"refs/heads/{ref.removeprefix('refs/heads/')}"
+    is_branch = is_normal(name) and pygit2.reference_is_valid_name(name) and name in repo.references
+    return name if is_branch else "refs/heads/main"
+
+
+def _lfs_directory(repo: pygit2.Repository) -> Path:
+    *_, storage = "lfs", *repo.config.get_multivar("lfs.storage")
+    return common_directory(repo) / (storage or "lfs")

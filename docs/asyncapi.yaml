@@ -533,6 +533,19 @@ components:
             job: ''
             since: -1
             tasks: []
+        directory:
+          description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
+            the top.'
+          type: string
+          default: ''
+        parallel:
+          description: 'The most agents that work for the job at once; 0: as many as the workers run.'
+          type: integer
+          default: 0
+        preflight:
+          description: Run `prepare` and start the check before any agent, and end the job if either can't run.
+          type: boolean
+          default: true
       required:
       - repository
       additionalProperties: false

@@ -53,6 +53,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
 
     spec: JobSpec
     submission: Submission = Submission()
+    has_preflight: bool = False
+    """The job begins with a preflight. False in records that were written before there was one."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

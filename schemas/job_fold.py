@@ -20,6 +20,7 @@ import msgspec
 from codeconvoy.schemas import budget
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job_deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job_ends import end_by_budget, end_if_over, give_up, on_close_answered
 from codeconvoy.schemas.job_facts import (
@@ -38,7 +39,9 @@ from codeconvoy.schemas.job_facts import (
     TaskDelayed,
     TaskDispatched,
 )
-from codeconvoy.schemas.job_plan import field_of, on_imported, on_planned, on_submitted
+from codeconvoy.schemas.job_parallel import limit_agents
+from codeconvoy.schemas.job_plan import field_of, on_imported, on_planned, on_preflight, on_submitted
+from codeconvoy.schemas.job_preflight import is_preflight
 from codeconvoy.schemas.job_replies import on_submission, refuse, reply
 from codeconvoy.schemas.job_stages import advance
 from codeconvoy.schemas.job_state import Happening, JobState, TaskState, TaskStatus
@@ -93,6 +96,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
             step.change(status=payload.status, reason=payload.reason, submitted_at=submitted_at)
     elif job.spec is not None:
         _on_fact(step, payload, fact.timestamp)
+        limit_agents(step)
         end_if_over(step)
     reply(step)
     return step.finish(facts=job.facts + 1, updated_at=updated_at)
@@ -218,10 +222,14 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
             on_imported(step, result)
         case Planned():
             on_planned(step, result)
+        case Checked() if is_preflight(state.task.work):
+            on_preflight(step, result)
         case Checked(executed=False, detail=detail):
             step.ends(JobStatus.FAILED, f"the check was not run: {detail}")
         case Checked(passed=False, exit_code=exit_code, detail=detail):
-            output = f": {detail[-500:]}" if detail.strip() else ", without output"
+            # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
+            excerpt = last_lines(detail, 500) if step.job.has_preflight else detail[-500:]
+            output = f": {excerpt}" if detail.strip() else ", without output"
             step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}{output}")
         case Published():
             step.change(published=result)

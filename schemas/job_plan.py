@@ -1,4 +1,4 @@
-"""The beginning of a job: submitted → import (git in) → [plan → import what the plan adds] → units."""
+"""The beginning of a job: submitted → import → [preflight] → [plan → import what the plan adds] → units."""
 
 import re
 
@@ -8,12 +8,13 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_preflight import start_preflight
 from codeconvoy.schemas.job_replies import refuse
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
 from codeconvoy.schemas.job_stages import start_units
 from codeconvoy.schemas.job_state import GIT_ROLE
 from codeconvoy.schemas.job_step import Step, selects
-from codeconvoy.schemas.results import Imported, Planned
+from codeconvoy.schemas.results import Checked, Imported, Planned
 from codeconvoy.schemas.tasks import ImportWork, PlanWork
 from codeconvoy.schemas.test_paths import test_path_for
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
@@ -24,7 +25,9 @@ _PATHS = re.compile(r"paths\[(\d+)\]\Z")
 def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
     """Begin the job: its repository is read."""
     spec = complete(fact.spec)
-    step.change(spec=spec, submitted_at=timestamp, deadline=step.no_deadline_yet)
+    step.change(
+        spec=spec, submitted_at=timestamp, has_preflight=fact.has_preflight, deadline=step.no_deadline_yet
+    )
     _import(step, globs_of(spec), named_paths(spec.tasks))
 
 
@@ -82,9 +85,24 @@ def on_imported(step: Step, result: Imported) -> None:
     step.change(imported=result)
     if step.spec.retry.since >= 0:
         step.change(since=step.spec.retry.since)
+    _plan_or_begin(step)
+
+
+def on_preflight(step: Step, result: Checked) -> None:
+    """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
+    if not result.executed:
+        step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
+    _plan_or_begin(step)
+
+
+def _plan_or_begin(step: Step) -> None:
+    result = step.job.imported
+    assert result is not None, "the repository has been read"
     if step.job.ends_as is not None:
         return
     if step.spec.planner and step.job.planned is None:
+        if start_preflight(step):
+            return
         roles = tuple(dict.fromkeys(step.spec.pipeline.generate))
         task_id = ids.task_id(step.job.job_id, "plan", step.spec.planner, "")
         step.send(task_id, step.spec.planner, "", PlanWork(files=result.files, roles=roles))
@@ -128,7 +146,8 @@ def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = N
 def _begin(step: Step, imported: Imported) -> None:
     specs = planned_tasks(step.spec, imported, step.job.planned)
     if (bad := unplannable(specs)) is None:
-        start_units(step, specs, frozenset(imported.files))
+        if not start_preflight(step):
+            start_units(step, specs, frozenset(imported.files))
         return
     refuse(step, Refusal.of(bad))
     step.ends(JobStatus.FAILED, bad.reason)

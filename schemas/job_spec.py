@@ -14,6 +14,7 @@ from codeconvoy.schemas.events import Consistency, Strategy
 
 TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
 """Default deadlines of a round."""
+MAX_PARALLEL = 1_000
 DEFAULT_STRATEGIES = (Strategy.THREE_WAY, Strategy.REWORK, Strategy.HUMAN)
 
 
@@ -161,6 +162,12 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     budget: Budget = Budget()
     priority: int = 0
     retry: Retry = Retry()
+    directory: str = ""
+    """The folder of the repository in which coding agents, `prepare` and the check start; empty: the top."""
+    parallel: int = 0
+    """The most agents that work for the job at once; 0: as many as the workers run."""
+    preflight: bool = True
+    """Run `prepare` and start the check before any agent, and end the job if either can't run."""
 
     @property
     def round_seconds(self) -> int:

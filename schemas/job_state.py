@@ -38,6 +38,8 @@ class TaskStatus(StrEnum):
 
     DISPATCHED = "dispatched"
     """On its role's queue, or being worked on."""
+    WAITING = "waiting"
+    """Not dispatched yet, because as many agents are working as the job allows."""
     MERGING = "merging"
     """Files that it edits have changed since its snapshot: a worker merges its proposal."""
     LAST_CALL = "last_call"
@@ -59,6 +61,8 @@ class TaskStatus(StrEnum):
 class Happening(StrEnum):
     """What can happen to a task."""
 
+    HOLD = "agents are limited"
+    START = "an agent is free"
     CONFLICT = "merge begun"
     LATE = "deadline passed"
     GIVE_UP = "job gives up"
@@ -80,6 +84,8 @@ _ANSWERED: Mapping[Happening, TaskStatus] = {
 }
 """How a task goes on when its round is answered, whatever it was waiting for."""
 TRANSITIONS: Mapping[tuple[TaskStatus, Happening], TaskStatus] = {
+    (TaskStatus.DISPATCHED, Happening.HOLD): TaskStatus.WAITING,
+    (TaskStatus.WAITING, Happening.START): TaskStatus.DISPATCHED,
     (TaskStatus.DISPATCHED, Happening.CONFLICT): TaskStatus.MERGING,
     (TaskStatus.MERGING, Happening.CONFLICT): TaskStatus.MERGING,
     (TaskStatus.LAST_CALL, Happening.CONFLICT): TaskStatus.MERGING,
@@ -270,6 +276,11 @@ class JobState(_State, frozen=True, kw_only=True):
     """Submissions of this job that are not answered yet."""
     refusal: Refusal | None = None
     """What is wrong with the job, if it could not begin."""
+    has_preflight: bool = False
+    working: tuple[str, ...] = ()
+    """If the job limits its agents: the tasks that occupy one."""
+    queue: tuple[str, ...] = ()
+    """The tasks that wait for an agent, in order."""
     trace: str = ""
     """The W3C `traceparent` of its submission. No rule of the fold looks at it."""
 

@@ -194,6 +194,7 @@ class Step:
             on_move=spec.on_move,
             deadline_seconds=spec.round_seconds,
             priority=spec.priority,
+            directory=spec.directory,
             work=work,
         )
         state = self._with_last_round(TaskState(task=task, unit=unit, deadline=self.no_deadline_yet))

@@ -225,3 +225,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """Files that the edits of the draft lack."""
     part: DraftPart | None = None
     """If set, this record holds only a part of a draft."""
+    output: str = ""
+    """If set, this record holds only the output of the commands that a round has run."""

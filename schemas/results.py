@@ -45,12 +45,16 @@ class Tested(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
 
 
 class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Checked"):
-    """The job's check command was run on the final tree."""
+    """The job's check command was run on the final tree, or in the preflight."""
 
     passed: bool
     executed: bool
     exit_code: int
     detail: str = ""
+    reason: str = ""
+    """What a preflight has found."""
+    remedy: str = ""
+    """What to do if `prepare` or the check has failed in a preflight."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

@@ -96,6 +96,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     command: str
     prepare: str = ""
     """See the job's field."""
+    is_preflight: bool = False
+    """Find out whether `prepare` and the command, which may be empty, can run at all."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):
@@ -163,6 +165,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """For a later round: what the agent is to go on from."""
     is_last_call: bool = False
     """The deadline has passed: propose a result that is stored already, and run no agent."""
+    directory: str = ""
+    """The folder in which a coding agent, `prepare` and the check start; empty: the top."""
     work: Work
 
     @property

@@ -18,6 +18,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_preflight import is_preflight
 from codeconvoy.schemas.job_state import MERGE_ROLE, JobState, Tally, TaskState, TaskStatus, merge_role
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.engine.fold_consumer import Changes, Observer
@@ -150,6 +151,8 @@ class JobMetrics(Collector, Observer[JobState]):
                 self._reviews.labels("approved" if approved else "rejected").inc()
             case Tested(outcome=outcome):
                 self._tests.labels(outcome).inc()
+            case Checked() if is_preflight(state.task.work):
+                pass  # the metric counts verdicts on the results of jobs
             case Checked(executed=False):
                 self._checks.labels("not_executed").inc()
             case Checked(passed=passed):

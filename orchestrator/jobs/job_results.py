@@ -9,7 +9,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.job_state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_tests import KeptTests, kept_tests
 from codeconvoy.schemas.results import Tested, Worked
-from codeconvoy.schemas.tasks import EditWork, RevertWork, Task, TestWork
+from codeconvoy.schemas.tasks import CheckWork, EditWork, RevertWork, Task, TestWork
 
 MAX_GOAL_CHARS = 60
 """Of a goal that stands for its task."""
@@ -57,6 +57,8 @@ def subject_of(task: Task) -> str:
             return path
         case EditWork() if not task.path:
             return short_goal(task.goal)
+        case CheckWork(is_preflight=True):
+            return "preflight"
     return task.path
 
 

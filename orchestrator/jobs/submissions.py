@@ -101,12 +101,13 @@ class Submissions(FoldConsumer[int]):
             reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
             raise BadInput("key", reason, "Use a shorter one")
         job_id = ids.job_id(submission.key, submission.partition, submission.offset)
+        spec = read_job(value, self._roles)
         fact = JobFact(
             fact_id=ids.derived("submitted", submission.partition, submission.offset),
             job_id=job_id,
             timestamp=now,
             source=SUBMISSIONS,
-            payload=JobSubmitted(spec=read_job(value, self._roles), submission=submission),
+            payload=JobSubmitted(spec=spec, submission=submission, has_preflight=spec.preflight),
         )
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))

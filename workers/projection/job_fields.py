@@ -33,7 +33,14 @@ _APART = {*_PARTS, "tasks", "units", "deadlines"}
 """Fields of a job that have fields of their own in Redis, or follow from others."""
 _OWN = [field for field in msgspec.structs.fields(JobState) if field.name not in _APART]
 _Header = msgspec.defstruct(
-    "_Header", [*((field.name, field.type) for field in _OWN), ("task_count", int), ("unit_count", int)]
+    "_Header",
+    [
+        # With defaults, since a header that an earlier version has stored lacks the newer fields.
+        *((one.name, one.type, one.default) for one in _OWN),
+        ("task_count", int),
+        ("unit_count", int),
+    ],
+    kw_only=True,
 )
 
 TASK_BYTES, UNIT_BYTES = 1_500, 300

@@ -5,14 +5,16 @@ the base commit too: only the difference says something about the change.
 """
 
 import asyncio
+import posixpath
 import re
 import shlex
 import sys
 import tempfile
 from collections.abc import Collection
+from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 
-import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
@@ -24,8 +26,11 @@ from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Snapshot
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.scratch import remove_left_over
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.tasks.task_handler import Executor
 
@@ -37,7 +42,13 @@ class RunnerTasks(Executor):
     """The `Executor` of the role `runner`."""
 
     def __init__(
-        self, files: FileReader, agent_id: str, refused: Collection[str], *, unsandboxed: bool = False
+        self,
+        files: FileReader,
+        agent_id: str,
+        refused: Collection[str],
+        *,
+        unsandboxed: bool = False,
+        outputs: CommandOutputs | None = None,
     ) -> None:
         """Begin in a running event loop.
 
@@ -46,8 +57,9 @@ class RunnerTasks(Executor):
             agent_id: this process, as proposals name it.
             refused: hosts of the fleet that a job's `prepare` never reaches.
             unsandboxed: run commands also if there is no sandbox here, or one of its limits can't be set.
+            outputs: stores the whole output of the commands.
         """
-        self._files, self._agent_id = files, agent_id
+        self._files, self._agent_id, self._outputs = files, agent_id, outputs
         self._preparations = Preparations(files.cache, refused, unsandboxed=unsandboxed)
         self._unsandboxed = unsandboxed
         self._snapshots = Snapshots(files)
@@ -69,10 +81,14 @@ class RunnerTasks(Executor):
                 raise AgentError(f"role runner can't do {type(other).__name__}")
         seen = await self._files.snapshot(task.workspace, reads, task.after)
         tree = await self._snapshots.read(task.workspace, seen.number)
-        if isinstance(task.work, RunWork):
-            result = await self._test(task, task.work, seen, tree)
-        else:
-            result = await self._check(task, task.work, tree)
+        async with self._outputs.recording(task) if self._outputs else nullcontext(CommandLog()) as log:
+            commands = SnapshotCommands(
+                self._preparations, self._unsandboxed, directory=task.directory, log=log
+            )
+            if isinstance(task.work, RunWork):
+                result = await self._test(commands, task, task.work, seen, tree)
+            else:
+                result = await _check(commands, task, task.work, tree)
         return Proposed(
             snapshot=seen.number,
             reads=reads,
@@ -82,56 +98,57 @@ class RunnerTasks(Executor):
             role=task.role,
         )
 
-    async def _test(self, task: Task, work: RunWork, seen: Snapshot, tree: SnapshotTree) -> Result:
+    async def _test(
+        self, commands: SnapshotCommands, task: Task, work: RunWork, seen: Snapshot, tree: SnapshotTree
+    ) -> Result:
         test = seen.files[task.path].content
         if test is None:
             raise AgentError(f"{task.path} is not there any more", retryable=True)
         command = work.command.replace("{python}", shlex.quote(sys.executable))
         command = command.replace("{path}", shlex.quote(task.path))
+        if task.directory:  # `prepare` starts there, but the path of a test counts from the top
+            command = f"cd {posixpath.relpath('/', f'/{task.directory}')} && {command}"
+        # The test may have to run on the base commit, too.
+        run = partial(commands.run, command, seconds=task.deadline_seconds / 3, tests=True)
         try:
-            here = await self._run(task, work, tree, command)
+            here = await run(tree, prepare=work.prepare)
         except AgentError as broken:
-            if broken.retryable or not await self._can_prepare(work, await self._base(task, test)):
+            if broken.retryable or not await _can_prepare(commands, work, await self._base(task, test)):
                 raise
             return Tested(outcome="regressed", detail=broken.reason, cause=cause_in(broken.reason))
         before: CommandOutcome | None = None
         if here.sandbox != "none" and here.exit_code != 0:
             base = await self._base(task, test)
-            if not await self._can_prepare(work, base):  # what the job depends on may be its own addition
-                work = msgspec.structs.replace(work, prepare="")
-            before = await self._run(task, work, base, command)
+            # What the job depends on may be its own addition.
+            before = await run(base, prepare=work.prepare if await _can_prepare(commands, work, base) else "")
         outcome, output = outcome_of(here, before), output_of(here)
         return Tested(outcome=outcome, detail=output, cause="" if outcome == "passed" else cause_in(output))
-
-    async def _check(self, task: Task, work: CheckWork, tree: SnapshotTree) -> Result:
-        outcome = await self._run(task, work, tree, work.command)
-        return Checked(
-            passed=outcome.exit_code == 0,
-            executed=outcome.sandbox != "none",
-            exit_code=outcome.exit_code,
-            detail=output_of(outcome),
-        )
 
     async def _base(self, task: Task, test: bytes) -> SnapshotTree:
         """The workspace without any change, but for the test."""
         return (await self._snapshots.read(task.workspace, 0)).with_file(task.path, test)
 
-    async def _can_prepare(self, work: RunWork, tree: SnapshotTree) -> bool:
-        try:
-            return not work.prepare or bool(await self._preparations.get(work.prepare, tree))
-        except AgentError as error:
-            if error.retryable:
-                raise
-            return False
 
-    async def _run(
-        self, task: Task, work: RunWork | CheckWork, tree: SnapshotTree, command: str
-    ) -> CommandOutcome:
-        """Run a command on a fresh copy of these files."""
-        tests = isinstance(work, RunWork)  # they may have to be run on the base commit, too
-        seconds = task.deadline_seconds / 3 * (1 if tests else 2)
-        commands = SnapshotCommands(self._preparations, self._unsandboxed)
-        return await commands.run(command, tree, seconds, prepare=work.prepare, tests=tests)
+async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: SnapshotTree) -> Checked:
+    seconds = task.deadline_seconds * 2 / 3
+    if work.is_preflight:
+        return await run_preflight(commands, tree, work.prepare, work.command, min(seconds, CHECK_SECONDS))
+    outcome = await commands.run(work.command, tree, seconds, prepare=work.prepare, tests=False)
+    return Checked(
+        passed=outcome.exit_code == 0,
+        executed=outcome.sandbox != "none",
+        exit_code=outcome.exit_code,
+        detail=output_of(outcome),
+    )
+
+
+async def _can_prepare(commands: SnapshotCommands, work: RunWork, tree: SnapshotTree) -> bool:
+    try:
+        return not work.prepare or bool(await commands.prepare(work.prepare, tree))
+    except AgentError as error:
+        if error.retryable:
+            raise
+        return False
 
 
 def outcome_of(here: CommandOutcome, before: CommandOutcome | None) -> str:

@@ -34,6 +34,7 @@ from codeconvoy.schemas.errors import (
     Unencodable,
 )
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job_preflight import is_preflight
 from codeconvoy.schemas.proposals import (
     MergeTry,
     ProposalPayload,
@@ -318,9 +319,9 @@ async def is_awaited(workspaces: Workspaces, task: Task) -> bool:
         return False
     if isinstance(task.work, MergeWork) and known.conflict is not None:
         return known.conflict.merge.number <= task.work.merge.number
-    return isinstance(task.work, _AFTER_THE_END) or not await workspaces.has_ended(
-        task.workspace, task.job_id
-    )
+    return (
+        isinstance(task.work, _AFTER_THE_END) and not is_preflight(task.work)
+    ) or not await workspaces.has_ended(task.workspace, task.job_id)
 
 
 def merge_of(payload: ProposalPayload) -> MergeTry | None:

@@ -1,0 +1,75 @@
+"""The preflight in the job's fold."""
+
+import pytest
+
+from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, EditWork
+from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+
+
+def imported(files=("a.py",), has_preflight=True, **fields):
+    world = JobWorld()
+    world.say(JobSubmitted(spec=spec(pipeline=EDITS_ONLY, **fields), has_preflight=has_preflight))
+    world.imports(*files)
+    return world
+
+
+@pytest.mark.parametrize("passed", [True, False])
+def test_agents_start_after_the_preflight_and_only_the_last_check_decides(passed):
+    world = imported(check="make test", directory="web")
+    assert world.doing() == ["CheckWork"]
+    world.checks(passed=passed)
+    world.writes(world.one(EditWork))
+    world.closes()
+    world.checks()
+    world.publishes()
+    world.ended(JobStatus.SUCCEEDED)
+    assert {task.directory for task in world.queue} == {"web"}
+
+
+@pytest.mark.parametrize("fields", [{"check": "x"}, {"prepare": "x"}, {"check": "x", "planner": "planner"}])
+def test_no_agent_is_asked_if_a_command_cannot_run(fields):
+    world = imported(**fields)
+    result = Checked(passed=False, executed=False, exit_code=127, reason="x: not found", remedy="Install x")
+    world.answer(world.one(CheckWork)[0], result=result)
+    world.ends(JobStatus.FAILED, "x: not found\nRemedy: Install x")
+    assert {task.role for task in world.queue} == {"git", "runner"}
+
+
+def test_a_planned_job_has_one_preflight():
+    world = imported(check="x", planner="planner")
+    world.checks()
+    world.plans(TaskSpec(role="generator", path="a.py"))
+    assert world.doing() == ["EditWork"]
+
+
+def test_old_records_and_jobs_without_commands_have_no_preflight():
+    assert imported(check="x", has_preflight=False).doing() == ["EditWork"]
+    assert imported().doing() == ["EditWork"]
+
+
+def test_a_job_without_work_is_refused_before_its_preflight():
+    world = imported(files=(), check="x")
+    assert (world.state.refusal.field, world.doing()) == ("files", [])
+
+
+def test_a_preflight_that_passes_after_a_cancellation_starts_nothing():
+    world = imported(check="x")
+    world.cancel()
+    world.checks()
+    world.ends(JobStatus.CANCELLED)
+    assert not world.state.units
+
+
+def test_the_reason_of_a_failed_check_begins_with_a_whole_line():
+    world = imported(check="x")
+    world.checks()
+    world.writes(world.one(EditWork))
+    world.closes()
+    detail = "FAILED test_one_of_many\n" * 100
+    world.answer(
+        world.one(CheckWork)[0], result=Checked(passed=False, executed=True, exit_code=1, detail=detail)
+    )
+    assert "exit status 1: FAILED test_one_of_many\n" in world.state.reason

@@ -1,0 +1,70 @@
+"""Stores the whole output of the `prepare`, checks and tests that a round has run, for `convoy output`.
+
+It is stored on `results` like a draft, in parts and for as long, but under an id of its own.
+"""
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import Refused, Unavailable
+from codeconvoy.schemas.proposals import StoredResult, Void
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.projection.protocol import Records
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+STORE_SECONDS = 60.0
+CANCELLED_SECONDS = 3.0
+"""The time to store the output of a cancelled task: its worker may be shutting down."""
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CommandOutputs:
+    """Writes the command logs of a worker's tasks, without secrets."""
+
+    writer: ProposalWriter
+    redact: Redact
+
+    @asynccontextmanager
+    async def recording(self, task: Task) -> AsyncIterator[CommandLog]:
+        """Open the log of a round, and store it however the round ends."""
+        clock = asyncio.get_running_loop().time
+        ends = clock() + task.deadline_seconds
+        log, seconds = CommandLog(), STORE_SECONDS
+        try:
+            yield log
+        except asyncio.CancelledError:
+            seconds = CANCELLED_SECONDS
+            raise
+        finally:
+            # The round's result must be back before its deadline.
+            seconds = min(seconds, max((ends - clock()) / 2, CANCELLED_SECONDS))
+            try:
+                async with asyncio.timeout(seconds):
+                    await self._store(task, log.content())
+            except (Refused, Unavailable, TimeoutError) as error:  # the round's result still counts
+                logger.warning("the output of task %s was not stored: %r", task.task_id, error)
+
+    async def _store(self, task: Task, content: bytes) -> None:
+        if content:
+            text = await asyncio.to_thread(self.redact, content.decode(errors="replace"))
+            output_id = _output_id(task.task_id, task.round)
+            header = self.writer.further(task, output_id, Void(reason="the output of commands"))
+            await self.writer.store_draft(StoredResult(proposal=header, is_draft=True, output=text))
+
+
+async def read_output(records: Records, task_id: str, round_: int) -> str:
+    """Return the output of a round; empty if it has run no command, has not ended, or has expired."""
+    stored = await records.draft(_output_id(task_id, round_))
+    return stored.output if stored is not None else ""
+
+
+def _output_id(task_id: str, round_: int) -> str:
+    return ids.derived("output", task_id, round_)

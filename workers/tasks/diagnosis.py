@@ -1,0 +1,95 @@
+"""Finds the cause and the remedy in the output of a failed `prepare` or check.
+
+A check that can't start ends its job, while a failing one may be what the job is meant to fix. So only
+messages of shells and build tools count as "can't start". Messages that a failing test may print as well
+only select a remedy.
+"""
+
+import re
+from dataclasses import dataclass
+
+MAX_CAUSE_CHARS = 300
+_NOT_EXECUTABLE, _NOT_FOUND = 126, 127
+_COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
+
+_PROGRAM = "Install it with `prepare`, or put its folder on the worker's PATH and in CONVOY_SANDBOX_PATHS"
+_PACKAGE = "Install it with `prepare`: files that git ignores, such as .venv, are not in a checkout"
+_FILE = "Commit the file or create it with `prepare`; add paths outside the project to CONVOY_SANDBOX_PATHS"
+_EXECUTABLE = "Make the file executable and commit that, or start it with its interpreter"
+_VARIABLE = "Add the variable to the worker's CONVOY_SANDBOX_VARIABLES"
+_COMMAND = "Correct the command, or start the job in the folder that it is meant for"
+_OFFLINE = "Checks have no network: download what they need with `prepare`"
+_MIRROR = "Set the mirror or proxy in the tool settings of the worker's user; see `convoy doctor`"
+_UNKNOWN = (
+    "If it works in your shell, add what the sandbox lacks to the worker's CONVOY_SANDBOX_PATHS or "
+    "CONVOY_SANDBOX_VARIABLES"
+)
+
+_SHELL = r"^(?:\S*/)?(?:ba|da)?sh: (?:-c: )?(?:(?:line )?\d+: )?"
+_CANNOT_START = (
+    (rf"{_SHELL}(?P<name>\S*/\S+): (?:not found|No such file or directory)$", _FILE),
+    (rf"{_SHELL}(?P<name>\S+): (?:command )?not found$", _PROGRAM),
+    (rf"{_SHELL}(?P<name>\S+): Permission denied$", _EXECUTABLE),
+    (rf"{_SHELL}(?:cannot open|cd: can't cd to) (?P<name>[^\s:]+)", _FILE),
+    (r"^\S+: (?:line )?\d+: \w+: (?:parameter (?:null or )?not set|unbound variable)", _VARIABLE),
+    (r"\A/bin/sh: (?:-c: )?(?:line )?\d+: [Ss]yntax error", _COMMAND),
+    (r"^\S*python[\d.]*: No module named (?P<name>\S+)$", _PACKAGE),
+    (r"^\S*python[\d.]*: can't open file '[^']*?(?P<name>[^'/]+)'", _FILE),
+    (r"^(?:error: Failed to spawn: `|Command not found: )(?P<name>[^\s`]+)", _PACKAGE),  # uv, Poetry
+    (r"^error: no such command: `(?P<name>[^`]+)`", _PROGRAM),  # Cargo
+    (r"^make(?:\[\d+\])?: \*\*\* .* Error 127$", _PROGRAM),
+    (r"^make: \*\*\* No (?:targets specified|rule to make target '(?P<name>[^']+)'\.)", _COMMAND),
+    (r"^npm (?:error|ERR!) (?:Missing script|enoent Could not read package\.json)", _COMMAND),
+    (r"^error: could not find `Cargo\.toml`|^go: go\.mod file not found", _COMMAND),
+    (r"^\[ERROR\] .*there is no POM in this directory", _COMMAND),
+    (r"^(?:The |Error: |ERROR: )JAVA_HOME (?:environment variable )?is not ", _VARIABLE),
+    (r"^(?:error: | *× )Failed to (?:download|fetch)\b", _OFFLINE),  # uv
+    (r"^npm (?:error|ERR!) code (?:EAI_AGAIN|ENOTFOUND|ENETUNREACH|ENOTCACHED)$", _OFFLINE),
+    (r'^.*@v\S+: Get "\S+/@v/\S+": |^.*module lookup disabled by GOPROXY=off', _OFFLINE),
+    (r"^error: (?:failed to (?:get|download) |no matching package named )", _OFFLINE),  # Cargo
+    (r"^\[(?:ERROR|FATAL)\] .*(?:Could not transfer artifact|in offline mode)", _OFFLINE),  # Maven
+)
+"""Messages and their remedies. If a message has a `name`, the command must contain that name."""
+_HINTS = (
+    (r": (?:command )?not found$|error while loading shared libraries", _PROGRAM),
+    (r"ModuleNotFoundError: |Cannot find (?:module|package) '", _PACKAGE),
+    (r"Could not resolve host|failure in name resolution|[Nn]etwork is unreachable|EAI_AGAIN", _OFFLINE),
+    (r"KeyError: '[A-Z][A-Z\d_]+'|[Ee]nvironment variable .* not (?:set|defined|found)", _VARIABLE),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """Why a command has failed."""
+
+    cause: str
+    """One line of its output."""
+    remedy: str
+    has_started: bool = True
+
+
+def diagnose_check(command: str, exit_code: int, output: str) -> Diagnosis:
+    """Explain a failed check, and decide whether it has started at all."""
+    output = _COLOUR.sub("", output).strip()
+    if found := _search(_CANNOT_START, command, output):
+        return Diagnosis(*found, has_started=False)
+    remedy = {_NOT_EXECUTABLE: _EXECUTABLE, _NOT_FOUND: _PROGRAM}.get(exit_code)
+    last_line = output.rpartition("\n")[2].strip()[:MAX_CAUSE_CHARS] or "no output"
+    found = _search(_HINTS, command, output) or (last_line, remedy or _UNKNOWN)
+    return Diagnosis(*found, has_started=remedy is None)
+
+
+def remedy_for_prepare(command: str, output: str) -> str:
+    """Return the remedy for a failed `prepare`, which differs from a check in having a network."""
+    remedy = diagnose_check(command, 1, output).remedy
+    return _MIRROR if remedy == _OFFLINE else remedy
+
+
+def _search(rules: tuple[tuple[str, str], ...], command: str, output: str) -> tuple[str, str] | None:
+    """Return the line and the remedy of the first rule that matches."""
+    for pattern, remedy in rules:
+        for match in re.finditer(pattern, output, re.MULTILINE):
+            if (match.groupdict().get("name") or "") in command:
+                start = output.rfind("\n", 0, match.start()) + 1
+                return output[start:].partition("\n")[0].strip()[:MAX_CAUSE_CHARS], remedy
+    return None

@@ -1,0 +1,44 @@
+"""Tries a job's `prepare` and check on the files that the job begins with."""
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.tasks.diagnosis import diagnose_check, remedy_for_prepare
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+
+CHECK_SECONDS = 180.0
+"""A check that runs this long has shown that it starts, and agents don't wait for its end."""
+
+
+async def run_preflight(
+    commands: SnapshotCommands, tree: SnapshotTree, prepare: str, check: str, seconds: float = CHECK_SECONDS
+) -> Checked:
+    """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
+
+    Raises:
+        AgentError: `prepare` could not run now, and may be retried.
+    """
+    try:
+        outcome = await commands.run(check or "true", tree, seconds, prepare=prepare, tests=False)
+    except AgentError as error:
+        if error.retryable:
+            raise
+        remedy = remedy_for_prepare(prepare, error.reason)
+        reason = f"prepare failed: {error.reason}"
+        return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
+    output, code = output_of(outcome), outcome.exit_code
+    executed, remedy = True, ""
+    if outcome.sandbox == "none":
+        executed, reason, remedy = False, f"there is no sandbox: {output}", "See `convoy doctor`"
+    elif code == 0:
+        reason = "the check passes" if check else "prepare succeeds"
+    elif outcome.timed_out:
+        reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
+    else:
+        found = diagnose_check(check, code, output)
+        executed, remedy = found.has_started or outcome.tests_passed > 0, found.remedy
+        what = "fails before any change" if executed else "can't start"
+        reason = f"the check {what} (exit status {code}): {found.cause}"
+    return Checked(
+        passed=code == 0, executed=executed, exit_code=code, detail=output, reason=reason, remedy=remedy
+    )

@@ -12,6 +12,7 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.cli.common import counted, plain
 from codeconvoy.orchestrator.jobs.job_results import (
+    answer_of,
     files_approved,
     files_changed,
     open_conflicts,
@@ -25,7 +26,6 @@ from codeconvoy.schemas.delay_causes import cause_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
-from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.git.source import Remote, locate
 
@@ -121,6 +121,12 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "changed": {role: len(paths) for role, paths in files_changed(job).items()},
         "tests": tests_of(job),
         "troubles": troubles_of(job),
+        "answers": [
+            {"task_id": task_id, "goal": state.task.goal, "answer": answer}
+            for task_id, state in job.tasks.items()
+            if (answer := answer_of(state))
+        ],
+        "retry_of": job.spec.retry.job if job.spec else "",
         "budget": job.spec.budget if job.spec else None,
         "spent": spent(job),
         "tally": job.tally,
@@ -162,13 +168,8 @@ def _task_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
     if old is not None and new.task.round > old.task.round:
         yield f"{what}: round {new.task.round}" + (f": {_short(new.reason)}" if new.reason else "")
     elif (old is None or old.status is not new.status) and not new.status.is_open:
-        said = new.reason or _answer(new)
+        said = new.reason or answer_of(new)
         yield f"{what}: {new.status}" + (f": {_short(said)}" if said else "")
-
-
-def _answer(state: TaskState) -> str:
-    """What an agent has answered that had nothing to edit."""
-    return state.result.summary if isinstance(state.result, Worked) else ""
 
 
 def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
@@ -285,13 +286,16 @@ def summary(job: JobState, now: int, directory: str = "") -> Iterator[tuple[str,
     yield "reason", plain(job.reason)
     yield from _results(job)
     for state in job.tasks.values():
-        if answer := _answer(state):
+        if answer := answer_of(state):
             yield "answer", f"{plain(subject_of(state.task))}: {plain(answer)}"
     troubles = troubles_of(job)
     for trouble in [one for one in troubles if one.reason not in job.reason][:TROUBLES_SHOWN]:
         yield "trouble", _short(str(trouble))
     if troubles:
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
+    if job.ended and any(unit.stage is not Stage.DONE for unit in job.units.values()):
+        budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
+        yield "continue", f"convoy retry {job.job_id[:SHORT_ID]}{budget}"
     if job.imported and job.imported.skipped:
         first, files = job.imported.skipped[0], counted(len(job.imported.skipped), "file")
         yield "skipped", f"{files}, such as {plain(first.path)}: {plain(first.reason)}"

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.cli.common import (
     plain,
     print_json,
     print_table,
+    stderr,
     stdout,
     text_json,
     with_fleet,
@@ -24,12 +25,11 @@ from codeconvoy.orchestrator.cli.job_view import duration, unique_length
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, turns_of
-from codeconvoy.orchestrator.jobs.drafts import Rescued, diff_of, draft_of, rescue
-from codeconvoy.orchestrator.jobs.job_results import subject_of, trouble_of
+from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue
+from codeconvoy.orchestrator.jobs.job_results import answer_of, subject_of, trouble_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_state import JobState, TaskState, TaskStatus
-from codeconvoy.workers.git.file_reader import FileReader
 
 SHORT = 12
 """Characters of a hash that are shown."""
@@ -131,21 +131,22 @@ def show(
         print_json(task_json(job, state) | {"calls": [turn_json(turn, texts=prompts) for turn in turns]})
         return
     for line in (*task_lines(job, state, turns), *(turn_lines(turns, texts=prompts))):
-        stdout().print(plain(line))
+        stdout().print(plain(line), soft_wrap=True)
 
 
 def _show_diff(task: str, output: Output) -> None:
-    async def work(fleet: Fleet) -> tuple[TaskState, bytes]:
+    async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
         _, state = await find_task(fleet.jobs(), task)
-        files = FileReader(fleet.workspaces(), fleet.cache)
-        return state, await diff_of(files, state.task.workspace, await draft_of(fleet, state.task))
+        return state, await patch_of(fleet, state.task)
 
     state, patch = with_fleet(work)
     if output is Output.JSON:
-        print_json({"task_id": state.task.task_id, **text_json("diff", patch)})
+        print_json({"task_id": state.task.task_id, **text_json("diff", patch.diff), "missing": patch.missing})
     else:
-        sys.stdout.buffer.write(patch)
+        sys.stdout.buffer.write(patch.diff)
         sys.stdout.buffer.flush()
+        for path, reason in patch.missing.items():
+            stderr().print(plain(f"Note: the patch lacks {path!r}: {reason}"))
 
 
 def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None:
@@ -192,6 +193,7 @@ def task_json(job: JobState, state: TaskState) -> dict[str, Any]:
         "reason": state.reason,
         "trouble": trouble_of(state),
         "changed": state.changed,
+        "answer": answer_of(state),
         "deadline": max(0, state.deadline),
     }
 
@@ -206,6 +208,8 @@ def task_lines(job: JobState, state: TaskState, turns: Sequence[ModelCall]) -> I
     yield f"for     {task.role} {task.path}"
     yield f"status  {state.status}" + (f": {reason}" if reason else "")
     yield f"job     {task.job_id}  {job.status}"
+    if answer := answer_of(state):
+        yield f"answer  {answer}"
     yield f"calls   {calls}"
 
 

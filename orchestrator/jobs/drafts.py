@@ -1,5 +1,6 @@
 """The drafts of tasks: what a coding agent has left in its checkout. People read them, and propose them."""
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -14,11 +15,13 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import Proposed, Terms
+from codeconvoy.schemas.proposals import LeftOut, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.projection.task_records import latest_draft
 from codeconvoy.workers.resolution.object_store import object_store
 
 
@@ -33,18 +36,44 @@ class Rescued:
     """Where the result is, or why it is not published; empty if the draft has not landed."""
 
 
+@dataclass(frozen=True, slots=True)
+class Patch:
+    """All edits that an agent has left, also those that can't be proposed."""
+
+    diff: bytes
+    missing: Mapping[str, str]
+    """Files that could not be kept, with the reason."""
+
+
+async def patch_of(fleet: Fleet, task: Task) -> Patch:
+    """Return the last draft of a task as a patch.
+
+    Raises:
+        BadInput: it has none.
+    """
+    draft, left_out = await _read_draft(fleet, task)
+    diff = await diff_of(FileReader(fleet.workspaces(), fleet.cache), task.workspace, draft)
+    missing = {file.path: file.reason for file in left_out if not file.patch}
+    return Patch(diff + b"".join(file.patch for file in left_out), missing)
+
+
 async def draft_of(fleet: Fleet, task: Task) -> Proposed:
     """The last draft of a task.
 
     Raises:
         BadInput: it has none.
     """
-    stored = await WorkerParts.of(fleet, _client()).records.draft(task.task_id)
+    draft, _ = await _read_draft(fleet, task)
+    return draft
+
+
+async def _read_draft(fleet: Fleet, task: Task) -> tuple[Proposed, Sequence[LeftOut]]:
+    stored = await latest_draft(WorkerParts.of(fleet, _client()).records, task)
     draft = stored.proposal.payload if stored is not None else None
-    if not isinstance(draft, Proposed):
+    if stored is None or not isinstance(draft, Proposed):
         remedy = "Only coding agents leave drafts, when they end. They are kept for a month"
         raise BadInput("TASK", f"task {task.task_id} has no draft", remedy)
-    return draft
+    return draft, stored.left_out
 
 
 async def diff_of(files: FileReader, workspace: str, draft: Proposed) -> bytes:
@@ -72,8 +101,10 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         remedy = "`convoy task show TASK --diff` shows its draft"
         raise BadInput("TASK", f"task {task.task_id} is {state.status}, not failed or cancelled", remedy)
     draft = await draft_of(fleet, task)
+    if excess := excess_of(draft):
+        raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
     if not draft.edits:
-        raise BadInput("TASK", f"task {task.task_id} has left no edits", "Do it again, in a new job")
+        raise BadInput("TASK", f"task {task.task_id} has left no edits", "Run it again with `convoy retry`")
     user, writer = user_name(), WorkerParts.of(fleet, _client()).writer
     proposed = msgspec.structs.replace(
         draft,
@@ -87,13 +118,18 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         usage=None,
     )
     # Its job may have ended, so it belongs to none.
-    task_id = ids.derived("rescue", task.task_id, task.round)
+    task_id = rescue_id(task)
     answer = await writer.answer(writer.ownerless(task.workspace, task_id, proposed), ANSWER_SECONDS)
     if answer is None:
         reason = f"no answer after {ANSWER_SECONDS:.0f} s"
         raise Unavailable("detector", reason, "The proposal is on the log: see `convoy log FILE`")
     landed = answer.kind is AnswerKind.LANDED
     return Rescued(task_id, answer, await publish(fleet, task.workspace, answer.change) if landed else "")
+
+
+def rescue_id(task: Task) -> str:
+    """Return the task id under which a person proposes the draft of a task."""
+    return ids.derived("rescue", task.task_id, task.round)
 
 
 def _client() -> str:

@@ -160,6 +160,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _strategies(spec)
     yield from _merge(spec, roles)
     yield from _limits(spec)
+    yield from _retry(spec)
     yield from _prices(spec, roles)
     yield from _test_command(spec.test_command)
 
@@ -309,6 +310,18 @@ def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         reason = f"{name!r}, which `semantic` asks, has no provider"
         remedy = "Give it one in the roles file (CONVOY_ROLES), or leave semantic out of the strategies"
         yield BadInput("pipeline.merge", reason, remedy)
+
+
+def _retry(spec: JobSpec) -> Iterator[BadInput]:
+    for i, task in enumerate(spec.retry.tasks):
+        field = f"retry.tasks[{i}]"
+        if not 0 <= task.index < len(spec.tasks):
+            yield BadInput(f"{field}.index", f"there is no task {task.index}", "Use `convoy retry`")
+            continue
+        own = spec.tasks[task.index]
+        if outside := set(task.changed) - {own.path, *own.also}:
+            reason = f"{min(outside)!r} is not a file of the task"
+            yield BadInput(f"{field}.changed", reason, "Use `convoy retry`")
 
 
 def _limits(spec: JobSpec) -> Iterator[BadInput]:

@@ -93,14 +93,25 @@ def open_conflicts(job: JobState) -> dict[str, Strategy]:
     return found
 
 
-def files_changed(job: JobState) -> dict[str, set[str]]:
-    """The files that the tasks of each role have changed, without those that were taken back."""
+def answer_of(state: TaskState) -> str:
+    """Return a coding agent's final message, if it is an answer or explains why nothing was edited."""
+    return state.result.summary if isinstance(state.result, Worked) else ""
+
+
+def files_taken_back(job: JobState) -> dict[str, set[str]]:
+    """Return the files from which each task's edits were taken out again."""
     taken_back: dict[str, set[str]] = {}
     for state in job.tasks.values():
         work, result = state.task.work, state.result
         if isinstance(work, RevertWork) and isinstance(result, Worked):
             for task_id in work.tasks:
                 taken_back.setdefault(task_id, set()).update({*work.paths} - {*result.stayed})
+    return taken_back
+
+
+def files_changed(job: JobState) -> dict[str, set[str]]:
+    """The files that the tasks of each role have changed, without those that were taken back."""
+    taken_back = files_taken_back(job)
     found: dict[str, set[str]] = {}
     for task_id, state in job.tasks.items():
         kept = set(state.changed) - taken_back.get(task_id, set())

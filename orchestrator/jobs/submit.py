@@ -91,17 +91,19 @@ def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, 
     return planned_tasks(spec, Imported(commit=commit, files=files, absent=tuple(selection.absent)))
 
 
-async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False) -> str:
+async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "") -> str:
     """Submit a job and wait for the answer; gives the job's id.
 
     If the fleet has the job, but takes long to read its repository, the answer is not waited for.
+    Submissions with the same `key` make one job.
 
     Raises:
         BadInput: the job is refused.
         Unavailable: the broker can't be reached, or no orchestrator has read the submission.
         TooLarge: the job does not fit a record.
     """
-    key, topics, seconds = uuid.uuid4().hex, fleet.topics, START_SECONDS if is_starting else ANSWER_SECONDS
+    key = key or uuid.uuid4().hex
+    topics, seconds = fleet.topics, START_SECONDS if is_starting else ANSWER_SECONDS
     counts = await fleet.bus.partition_counts([topics.submission_answers])
     partition = partition_of(key, counts[topics.submission_answers])
     answers = TopicPartition(topics.submission_answers, partition)
@@ -146,9 +148,19 @@ async def write_submission(fleet: Fleet, spec: JobSpec, key: str) -> str:
         "convoy.job.id": job_id,
     }
     with fleet.tracing.begin("convoy.submit", {}, SpanKind.PRODUCER, attributes):
-        record = Outgoing(fleet.topics.submissions, key, msgspec.json.encode(spec))
+        record = Outgoing(fleet.topics.submissions, key, _as_json(spec))
         await write(fleet, fleet.tracing.stamped([record]))
     return job_id
+
+
+def _as_json(spec: JobSpec) -> bytes:
+    """Encode a job without the empty fields of its tasks: a retry may list thousands of them."""
+    job = msgspec.to_builtins(spec)
+    for part in (job, job["retry"]):
+        part["tasks"] = [
+            {name: value for name, value in task.items() if value not in ("", ())} for task in part["tasks"]
+        ]
+    return msgspec.json.encode(job)
 
 
 async def _answer(

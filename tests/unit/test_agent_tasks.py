@@ -9,8 +9,9 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job_spec import OnMove, StrategyOverride
+from codeconvoy.schemas.events import Entry, Mode, Strategy
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job_spec import JobSpec, OnMove, Pipeline, StrategyOverride
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.results import Reviewed, Worked
 from codeconvoy.schemas.roles import Role, RoleKind
@@ -20,10 +21,14 @@ from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.projection.protocol import Snapshot
+from codeconvoy.workers.projection.protocol import SeenFile, Snapshot
 from codeconvoy.workers.projection.workspace_fields import file_field
 from codeconvoy.workers.tasks.agent_context import ContextReader
+from codeconvoy.workers.tasks.agent_proposals import propose
 from codeconvoy.workers.tasks.agent_tasks import MAX_RESTARTS, AgentTasks
+from tests.support import contexts
+from tests.support.git_repos import repository
+from tests.support.memory_fleet import MemoryFleet
 from tests.support.memory_workspaces import NAME
 from tests.support.task_world import TaskWorld, a_task
 
@@ -214,3 +219,50 @@ def test_an_agent_begins_again_a_few_times_only() -> None:
         assert len(world.program.shown) == MAX_RESTARTS + 1
 
     asyncio.run(run())
+
+
+STEPS = b"".join(b"echo step %d\n" % number for number in range(20))
+
+
+@pytest.mark.parametrize(
+    ("path", "content", "mode"),
+    [
+        ("bin/go", STEPS, Mode.EXECUTABLE),
+        ("bin/go", STEPS + b"echo end\n", Mode.EXECUTABLE),
+        ("bin/run", b"true\n", Mode.EXECUTABLE),
+        ("go.py", b"#!/usr/bin/env python\n", Mode.EXECUTABLE),
+        ("README", b"The script is gone.\n", Mode.FILE),
+    ],
+)
+def test_a_moved_script_stays_executable(path, content, mode):
+    script = SeenFile("run", Entry(blob=blob_id(STEPS), mode=Mode.EXECUTABLE), content=STEPS)
+    shown = contexts.context(
+        EditWork(also=("run", path, "b.py")), others=(script, SeenFile(path), SeenFile("b.py"))
+    )
+    files = {"run": None, path: content, "a.py": None, "b.py": shown.file.content}
+    proposed = propose(shown, Edits(tuple(FileEdit(*file) for file in files.items()), "move"), "", "r/1", 0)
+    assert {one.path: one.result.mode for one in proposed.edits if one.result} == {
+        path: mode,
+        "b.py": Mode.FILE,
+    }
+
+
+def test_edits_over_the_limit_go_back_to_their_program_and_are_kept(tmp_path):
+    feedback, large = [], b"x" * 9_000_000
+
+    def generate(context):
+        feedback.extend(context.task.work.feedback)
+        return Edits((FileEdit("a", b"small" if feedback else large),), "generate")
+
+    async def run():
+        repo, pipeline = repository(tmp_path / "repo", FILES), Pipeline(generate=("r",), review=(), test=())
+        async with MemoryFleet({"r": generate}, tmp_path / "cache").running() as fleet:
+            job = await fleet.do(
+                "j", JobSpec(repository=str(repo), goal="Go", files=("a",), pipeline=pipeline)
+            )
+            draft = await fleet.worker_parts("me").records.draft(job.units["a"].authors[0])
+        assert job.status == "succeeded"
+        assert len(draft.proposal.payload.edits[0].content) == len(large)
+
+    asyncio.run(run())
+    assert "over the limit of 8 MB: a (9,000,000 bytes). Leave out" in feedback[0]

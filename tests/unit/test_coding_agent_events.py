@@ -258,3 +258,23 @@ def test_a_preset_may_be_run_by_another_program() -> None:
     preset = preset_of("codex", ["/opt/codex/bin/codex", "--profile", "x"], "f")
     assert isinstance(preset, Preset)
     assert (preset.program, preset.argv[:3]) == ("/opt/codex/bin/codex", ("--profile", "x", "exec"))
+
+
+@pytest.mark.parametrize("mark", ["ANSWER: ", "**ANSWER:** ", "I have looked.\n\n## ANSWER\n"])
+def test_a_marked_answer_is_kept_whole_also_after_later_chat(mark):
+    answer, progress = mark + "a long line\n" * 2_000 + "end", Progress()
+    for text in (answer, "The new file does not change my ANSWER: it holds."):
+        progress = progress_after(
+            progress, json.dumps(result(result=text)).encode(), presets()["claude-code"].events
+        )
+    assert progress.answer == answer
+
+
+def test_an_answer_in_plain_text_runs_from_its_mark_to_the_limit():
+    progress = Progress()
+    for line in (b"begin with 'ANSWER:'", b"ANSWER: a race", b"", b"    in line 3"):
+        progress = progress_after(progress, line, None)
+    assert progress.answer == "ANSWER: a race\n\n    in line 3"
+    for line in (b"x" * 100_000, b"more"):
+        progress = progress_after(progress, line, None)
+    assert progress.answer.endswith("x\n[cut after 100,000 characters]")

@@ -13,6 +13,8 @@ from typing import NamedTuple
 from codeconvoy.workers.sandbox.directory import Directory
 
 MAX_COMMITS = 100
+MOVED_COMMITS = "Your commits on snapshot"
+"""The title of the commit that replaces a program's commits when its checkout moves."""
 _MAX_REFLOG_BYTES = 1024**2
 _MAX_COMMIT_BYTES = 64 * 1024
 _ENTRY = re.compile(r"([0-9a-f]{40}) ([0-9a-f]{40}) [^\t]*\t([^:]*): (.*)")
@@ -35,17 +37,25 @@ def own_commit_messages(checkout: Path) -> Sequence[str]:
 def _replay(reflog: str) -> Sequence[_Commit]:
     """Return the program's commits that HEAD holds after the last entry."""
     held: dict[str, tuple[_Commit, ...]] = {}
+    branches: dict[str, tuple[_Commit, ...]] = {}
     commits: tuple[_Commit, ...] = ()
     for entry in filter(None, map(_ENTRY.match, reflog.split("\n"))):
         old, new, action, title = entry.groups()
         held[old] = commits  # a move of the checkout changes HEAD without an entry
+        if action == "checkout":
+            branches[title.removeprefix("moving from ").partition(" ")[0]] = commits
+        if title.startswith(MOVED_COMMITS):  # amended without a new message
+            continue
         if new in held:
             commits = held[new]
         elif _REPLACES.fullmatch(action):
             commits = (*commits[:-1], _Commit(new, title))
         elif _ADDS.fullmatch(action):
             commits = (*commits, _Commit(new, title))[:MAX_COMMITS]
-        elif "merge" not in action:
+        elif "merge" in action:
+            merged = branches.get(action.removeprefix("merge "), ())
+            commits = tuple(dict.fromkeys((*commits, *merged)))
+        else:
             commits = ()
     return commits
 

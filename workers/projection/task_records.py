@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing_extensions import override
 
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
+from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.projection.draft_parts import join_draft
 from codeconvoy.workers.projection.fields import Stored, results_field, results_in
@@ -50,3 +51,18 @@ class TaskRecords(Records):
     @override
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
         return await self.log.proposal(workspace, offset)
+
+
+def task_ids(task: Task) -> tuple[str, ...]:
+    """Return the id of a task, and its ids in the jobs that it continues, the latest first."""
+    return task.task_id, *(task.work.continues if isinstance(task.work, EditWork) else ())
+
+
+async def latest_draft(records: Records, task: Task) -> StoredResult | None:
+    """Return the task's own draft, else the latest one of the tasks that it continues."""
+    for task_id in task_ids(task):
+        draft = await records.draft(task_id)
+        # Any submitter can name a task, and must not get at another workspace by that.
+        if draft is not None and draft.proposal.workspace == task.workspace:
+            return draft
+    return None

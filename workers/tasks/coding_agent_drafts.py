@@ -1,4 +1,4 @@
-"""Finds the draft that a coding agent continues, and keeps the edits that no proposal can hold."""
+"""Makes patches of a coding agent's edits that no proposal can hold, so that its draft keeps them."""
 
 import os
 import stat
@@ -8,30 +8,13 @@ import pygit2
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import LeftOut, StoredResult
-from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.checkouts.checkout import Checkout, mode_of
-from codeconvoy.workers.projection.protocol import Records
 from codeconvoy.workers.resolution.object_store import object_store
 from codeconvoy.workers.sandbox.directory import Directory
 
 MAX_DRAFT_BYTES = 100_000_000
 """The most that a draft holds of files' contents."""
-
-
-def task_ids(task: Task) -> tuple[str, ...]:
-    """Return the id of a task, and its ids in the jobs that it continues, the latest first."""
-    return task.task_id, *(task.work.continues if isinstance(task.work, EditWork) else ())
-
-
-async def latest_draft(records: Records, task: Task) -> StoredResult | None:
-    """Return the task's own draft, else the latest one of the tasks that it continues."""
-    for task_id in task_ids(task):
-        draft = await records.draft(task_id)
-        # Any submitter can name a task, and must not get at another workspace by that.
-        if draft is not None and draft.proposal.workspace == task.workspace:
-            return draft
-    return None
 
 
 def left_out_patches(checkout: Checkout, reasons: Mapping[str, str], room: int) -> Iterator[LeftOut]:

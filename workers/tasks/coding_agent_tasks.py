@@ -18,13 +18,13 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.projection.protocol import Records
+from codeconvoy.workers.projection.task_records import latest_draft, task_ids
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
-from codeconvoy.workers.tasks.coding_agent_drafts import latest_draft, task_ids
 from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands

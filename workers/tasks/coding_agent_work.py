@@ -40,12 +40,13 @@ from codeconvoy.workers.checkouts.preparation import Prepared
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.projection.protocol import Change, Workspaces
+from codeconvoy.workers.projection.task_records import task_ids
 from codeconvoy.workers.redact import BY_SHAPE, Redact
 from codeconvoy.workers.resolution.validate import unreadable
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
-from codeconvoy.workers.tasks.coding_agent_drafts import MAX_DRAFT_BYTES, left_out_patches, task_ids
+from codeconvoy.workers.tasks.coding_agent_drafts import MAX_DRAFT_BYTES, left_out_patches
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable

@@ -18,7 +18,7 @@ def commit_message(goal: str, own: Sequence[str], earlier: str = "") -> str:
         earlier: the message of the draft that the agent has continued.
     """
     fallback = _from_goal(goal)
-    if title_of(earlier) == title_of(fallback):
+    if earlier == fallback:
         earlier = ""
     new = (message for message in dict.fromkeys(own) if f"\n{message}\n" not in f"\n{earlier}\n")
     return "\n\n".join(filter(None, (earlier, *new))) or fallback

@@ -1,0 +1,114 @@
+"""Plans the job that continues an ended one.
+
+An ended job never changes, so its unfinished tasks become a new job in the same workspace. Each of them names
+the task that it continues, by which its agent finds the draft and the conversation.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.jobs.drafts import rescue_id
+from codeconvoy.orchestrator.jobs.job_results import files_taken_back
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec
+from codeconvoy.schemas.job_state import JobState, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job_step import MAX_REASON_CHARS
+from codeconvoy.schemas.tasks import EditWork
+
+
+def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
+    """Return the last of the jobs that continue a job; the job itself if it was never retried."""
+    retries = {one.spec.retry.job: one for one in jobs if one.spec is not None}
+    while job.job_id in retries:
+        job = retries.pop(job.job_id)
+    return job
+
+
+async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> JobSpec:
+    """Return the job that continues an ended one, with a budget of `usd` or else the same amount again."""
+    assert job.spec is not None, "only a submitted job can be retried"
+    changes = await fleet.workspaces().changes(job.spec.workspace, job.since) if job.units else ()
+    without_drafts = {name for name, role in fleet.roles.items() if role.needs_path}
+    spec = _Leftovers(
+        job, job.spec, files_taken_back(job), {one.task_id for one in changes}, without_drafts
+    ).plan()
+    return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+
+
+@dataclass(frozen=True, slots=True)
+class _Leftovers:
+    """Decides what is left to do of an ended job."""
+
+    job: JobState
+    spec: JobSpec
+    taken_back: Mapping[str, Collection[str]]
+    """The files from which each task's edits were taken out again."""
+    landed: Collection[str]
+    """The tasks of the workspace's changes, among them drafts that a person has rescued."""
+    without_drafts: Collection[str]
+    """Roles whose agents leave no drafts."""
+
+    def plan(self) -> JobSpec:
+        """Return the new job. If every task is done, that job only checks and publishes."""
+        job, spec = self.job, self.spec
+        units = sorted(job.units.values(), key=lambda unit: unit.number)
+        if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
+            return replace(spec, retry=replace(spec.retry, job=job.job_id))
+        unfinished = [unit for unit in units if not self._is_finished(unit)]
+        tasks: list[TaskSpec] = []
+        retried: list[RetriedTask] = []
+        for unit in unfinished or units:
+            for task, earlier in self._tasks_of(unit):
+                if earlier != RetriedTask(index=0):  # a submission has no room for thousands of empty entries
+                    retried.append(replace(earlier, index=len(tasks)))
+                tasks.append(task)
+        retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried))
+        return replace(spec, files=(), exclude=(), planner="", tasks=tuple(tasks), retry=retry)
+
+    def _is_finished(self, unit: Unit) -> bool:
+        if not unit.path:
+            return all(self._is_done(self.job.tasks[task_id]) for task_id in unit.authors)
+        # Such a job has ended because files changed faster than they could be reviewed and tested.
+        is_stale = self.job.status is JobStatus.PARTIAL and self.job.closes > self.spec.max_rounds
+        return unit.stage is Stage.DONE and not is_stale
+
+    def _is_done(self, state: TaskState) -> bool:
+        has_landed = state.status is TaskStatus.DONE or rescue_id(state.task) in self.landed
+        return has_landed and not self.taken_back.get(state.task.task_id)
+
+    def _tasks_of(self, unit: Unit) -> Iterator[tuple[TaskSpec, RetriedTask]]:
+        is_finished = self._is_finished(unit)
+        for task_id in filter(None, unit.authors or (unit.tester,)):
+            state = self.job.tasks[task_id]
+            task, work = state.task, state.task.work
+            spec = TaskSpec(
+                role=task.role,
+                path=task.path,
+                goal="" if task.goal == self.spec.goal else task.goal,
+                reads=task.reads,
+            )
+            earlier = RetriedTask(index=0, is_done=is_finished)
+            if isinstance(work, EditWork):
+                spec = replace(spec, also=work.also, writes=work.writes)
+                yield spec, earlier if is_finished else self._progress_of(unit, state, work)
+            else:
+                yield replace(spec, kind=TaskKind.TEST), earlier
+
+    def _progress_of(self, unit: Unit, state: TaskState, work: EditWork) -> RetriedTask:
+        task, is_done = state.task, self._is_done(state)
+        taken_back = self.taken_back.get(task.task_id, ())
+        changed = tuple(
+            path for path in (task.path, *work.also) if path in state.changed and path not in taken_back
+        )
+        has_work = bool(changed) or task.role not in self.without_drafts
+        feedback = unit.reason if taken_back else "".join(work.feedback[-1:] if has_work else ())
+        return RetriedTask(
+            index=0,
+            continues=(task.task_id, *work.continues) if has_work else (),
+            changed=changed,
+            is_done=is_done,
+            feedback="" if is_done else feedback[:MAX_REASON_CHARS],
+        )

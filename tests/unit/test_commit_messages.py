@@ -1,0 +1,74 @@
+"""The commit message of a coding agent's work comes from its commits, else from the goal."""
+
+import subprocess
+
+import pytest
+
+from codeconvoy.workers.agents.coding.commit_message import commit_message
+from codeconvoy.workers.checkouts.own_commits import own_commit_messages
+from tests.support.checkout_world import CheckoutWorld, move
+
+
+def shell(checkout, script):
+    commit = 'c() { echo x >> "$1"; git add -A; git commit -qm "$@"; }'
+    environment = {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_EDITOR": "true"}
+    subprocess.run(["sh", "-ec", f"{commit}; {script}"], cwd=checkout.path, env=environment, check=True)
+
+
+@pytest.mark.parametrize(
+    ("script", "messages"),
+    [
+        ("echo x > a", []),
+        ("c 'fix(é): port' -m 'Closes #12'; c two", ["fix(é): port\n\nCloses #12", "two"]),
+        ("c one; c typo; c two --amend", ["one", "two"]),
+        ("c one; c wrong; git reset --hard HEAD~", ["one"]),
+        ("c wip; c more; git reset --soft HEAD~2; c all", ["all"]),
+        ("git checkout -b try; c dropped; git checkout -; c kept", ["kept"]),
+        ("git checkout -b side; c one; git checkout -; git merge side", ["one"]),
+        ("git checkout -b side; c one; git checkout -; git merge --no-ff side", ["one"]),
+        ("c one; c 'fixup! one'; git rebase -i --autosquash HEAD~2", ["one"]),
+        ("c one; echo y > a; git stash; git stash pop", ["one"]),
+        ("c one -m body; git gc -q", ["one"]),
+        ("c one; rm -rf .git", []),
+    ],
+)
+def test_the_commits_that_an_agent_has_kept_are_found(tmp_path, script, messages):
+    checkout = CheckoutWorld(tmp_path, {"a": b"1\n"}).open()
+    shell(checkout, script)
+    assert own_commit_messages(checkout.path) == messages
+
+
+def test_messages_outlast_a_move_of_the_checkout(tmp_path):
+    place = CheckoutWorld(tmp_path, {"a": b"1\n"})
+    checkout = place.open()
+    shell(checkout, "c one -m why")
+    place.world.edit({"a": b"2\n"})
+    assert move(checkout, 1).snapshot == 1
+    shell(checkout, "git commit -q --amend --no-edit; c two")
+    assert own_commit_messages(checkout.path) == ["one\n\nwhy", "two"]
+
+
+LONG = "word " * 20 + "end"
+
+
+@pytest.mark.parametrize(
+    ("goal", "own", "earlier", "message"),
+    [
+        (" Try three times.\n", [], "", "Try three times"),
+        ("## Add tags\n\n- short ones", [], "", "Add tags\n\n- short ones"),
+        (
+            "Fix a.py, e.g. Foo now. Then test",
+            [],
+            "",
+            "Fix a.py, e.g. Foo now\n\nFix a.py, e.g. Foo now. Then test",
+        ),
+        (LONG, [], "", f"{'word ' * 13}word…\n\n{LONG}"),
+        ("Goal", ["one\n\nwhy", "two", "two"], "", "one\n\nwhy\n\ntwo"),
+        ("Goal", [], "one", "one"),
+        ("Goal", ["one", "Resolve conflicts"], "one", "one\n\nResolve conflicts"),
+        ("Goal", ["one"], "Goal", "one"),
+        ("Goal", [], "Goal\n\nIts own reason", "Goal\n\nIts own reason"),
+    ],
+)
+def test_the_message_is_the_agent_s_own_or_else_the_goal(goal, own, earlier, message):
+    assert commit_message(goal, own, earlier) == message

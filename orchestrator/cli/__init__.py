@@ -22,6 +22,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 GROUPS: Mapping[str, tuple[str, ...]] = {
     "up": ("up",),
     "jobs": ("run", "submit", "watch", "jobs", "cancel"),
+    "retry": ("retry",),
     "tasks": ("tasks", "task"),
     "undo": ("undo",),
     "conflicts": ("conflicts",),

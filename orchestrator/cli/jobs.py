@@ -107,6 +107,11 @@ def run(
         raise BadInput("JOB.yaml", "--check, --prepare, --budget and --workspace need --agent", remedy)
     else:
         spec = load(Path(what[0]))
+    run_spec(spec, output)
+
+
+def run_spec(spec: JobSpec, output: Output) -> None:
+    """Submit a job and watch it, on a fleet of its own if none is running. Exit with 1 unless it succeeds."""
     settings = load_settings()
     check_shared(settings)
     looked = _preview(spec, runs_here=not has_fleet(settings))

@@ -91,18 +91,18 @@ def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, 
     return planned_tasks(spec, Imported(commit=commit, files=files, absent=tuple(selection.absent)))
 
 
-async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "") -> str:
+async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False) -> str:
     """Submit a job and wait for the answer; gives the job's id.
 
     If the fleet has the job, but takes long to read its repository, the answer is not waited for.
-    Submissions with the same `key` make one job.
 
     Raises:
         BadInput: the job is refused.
         Unavailable: the broker can't be reached, or no orchestrator has read the submission.
         TooLarge: the job does not fit a record.
     """
-    key = key or uuid.uuid4().hex
+    # If two users retry a job at the same moment, its work is still paid for once.
+    key = f"retry-{spec.retry.job}" if spec.retry.job else uuid.uuid4().hex
     topics, seconds = fleet.topics, START_SECONDS if is_starting else ANSWER_SECONDS
     counts = await fleet.bus.partition_counts([topics.submission_answers])
     partition = partition_of(key, counts[topics.submission_answers])

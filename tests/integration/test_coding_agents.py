@@ -29,7 +29,12 @@ ROLES = r"""
 kind = "edit"
 provider = "agent"
 prompt = ""
-options = { argv = ['sh', '-c', 'eval "$(cat | grep "^RUN " | cut -c5-)"'], stuck_seconds = 3 }
+options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], stuck_seconds = 3 }
+
+[roles.afresh]
+kind = "edit"
+provider = "agent"
+options = { argv = ['sh', '-c', 'eval "$(tee ~/told | grep "^RUN " | cut -c5-)"'], start_over = true }
 
 [roles.listening]
 kind = "edit"
@@ -45,8 +50,8 @@ options.preset = "codex"
 options.argv = ['sh', '-c', 'cat >> told.txt; echo "{\"thread_id\": \"s\"}"; sleep 1000']
 options.stuck_seconds = 2
 """
-"""Shell scripts. `sed` runs the lines of its task that begin with RUN. The others only write down what they
-are told: one while it runs, the other each time that its session goes on."""
+"""Shell scripts. `sed` runs the lines of its task that begin with RUN. `afresh` does the same.
+The others only write down their messages: one while it runs, the other each time that it is resumed."""
 REAL = """
 [roles.claude-code]
 model = "claude-sonnet-4-5"
@@ -79,7 +84,7 @@ def shared(
         roles = ROLES + REAL.format(agents=agents, url=server.url)
         keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
         with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=keys) as started:
-            started.launch_shared(*CORE, "sed", *SILENT)
+            started.launch_shared(*CORE, "sed", "afresh", *SILENT)
             started.start(*REAL_ROLES)
             started["shared"].wait_ready()
             yield started, server
@@ -192,6 +197,114 @@ def test_the_draft_of_a_cancelled_task_can_be_rescued(place: Place) -> None:
 
     found = fleet.ask(read).files
     assert (found["notes.txt"].content, found["new.txt"].content) == (b"ours\n", b"written\n")
+
+
+RESOLVE = "sed -i '/^||||||| /,/^=======$/d; /^<<<<<<< /d; /^=======$/d; /^>>>>>>> /d' notes.txt"
+
+
+def submit_until_edited(place, *tasks):
+    """Submit a job, and wait until each of its agents has edited notes.txt."""
+    fleet = place.fleet
+    job_id = fleet.submit(place.job(*tasks))
+    job = fleet.wait_job(job_id, lambda job: job.units, "the tasks are planned")
+    authors = [unit.authors[0] for unit in job.units.values()]
+    until(lambda: all("notes.txt" in activity(fleet, one).files for one in authors), "all have edited")
+    return job_id
+
+
+def test_a_retry_continues_drafts_and_resolves_their_conflicts(place):
+    """The first agent resolves markers. The second one knows nothing of them, and so starts over."""
+    wait = "until test -e moved; do echo busy; sleep 0.1; done"
+    resolves = sed(
+        f"if grep -q '^<<<<<<< ' notes.txt; then {RESOLVE}; cat ~/told >> told.txt",
+        "else echo ours >> notes.txt; git commit -qam 'feat: add ours' -m 'Closes #12'; fi",
+        wait,
+    )
+    job_id = submit_until_edited(place, resolves, sed("echo blind >> notes.txt", wait))
+    assert "keeps its budget" in place.fleet.convoy("retry", job_id, "--budget", "3").err
+    place.fleet.convoy("cancel", job_id).good()
+    place.run(sed("echo theirs >> notes.txt; touch moved; git commit -qam 'Add theirs' -m 'Users need it'"))
+    ended = place.fleet.convoy("retry", job_id[:8], "-o", "json").good().json()
+    tree = place.files(ended["branch"])
+    assert ended["retry_of"] == job_id
+    assert sorted(tree["notes.txt"].split()) == [b"blind", b"one", b"ours", b"theirs"]
+    assert b"- notes.txt: Add theirs Users need it" in tree["told.txt"]
+    message = git(place.directory / "repo", "log", "-1", "--format=%B", ended["branch"], "--", "told.txt")
+    assert "feat: add ours\n" in message
+    again = place.fleet.convoy("retry", job_id, "-o", "json").good().json()
+    assert again["job_id"] == ended["job_id"], "finished work is not done twice"
+
+
+def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place):
+    fleet, names = place.fleet, ("ant", "bee", "cat", "dog")
+    # Each appends its line only if it is given no draft, and waits until all have done so.
+    script = (
+        f"if grep -q '^<<<<<<< ' notes.txt; then {RESOLVE}; cp ~/told NAME.told; "
+        "else echo NAME >> notes.txt; until test -e go; do echo busy; sleep 0.1; done; fi"
+    )
+    tasks = [{"role": "sed", "goal": f"Add {name}\nRUN {script.replace('NAME', name)}"} for name in names]
+    job_id = submit_until_edited(place, *tasks)
+    place.run(sed("touch go"))
+    job = fleet.ended(job_id)
+    tree = place.files(job.published.branch)
+    assert (job.status, sorted(tree["notes.txt"].decode().split())) == ("succeeded", [*names, "one"])
+    assert [b"- notes.txt: Add " in tree[path] for path in tree if path.endswith(".told")] == [True] * 3
+
+
+def test_a_role_that_starts_over_gets_feedback_but_no_draft(place):
+    script = sed("echo two >> notes.txt; grep -q 'exit status [7]' ~/told || exit 7", role="afresh")
+    assert place.run(script)["notes.txt"] == b"one\ntwo\n"
+
+
+def test_an_agent_without_sessions_gets_its_draft_and_the_check_s_output_in_the_next_round(place):
+    script = "echo x >> turns; if test $(wc -l < turns) = 4; then cp ~/told told.txt; fi"
+    check = "test ! -e turns || test -e told.txt || { seq 41 43; false; }"
+    tree = place.run(sed(script), check=check)
+    assert b"41\n42\n43" in tree["told.txt"]
+
+
+def test_edits_over_a_limit_go_back_to_the_agent_and_can_be_had_as_a_patch(place):
+    fleet, repo = place.fleet, place.directory / "repo"
+    large = sed("seq 1500000 > large.txt; echo small > small.txt; ln -sf /etc/hosts link")
+    many = sed("mkdir -p many; cd many; touch $(seq 1001)")
+    tidy = sed("if grep -q 'too [l]arge.*dump' ~/told; then rm dump; touch tidy; else seq 1500000 > dump; fi")
+    job = fleet.ended(fleet.submit(place.job(large, many, tidy)))
+    assert job.status == "partial" and "tidy" in place.files(job.published.branch)
+    for goal, named in (("small", "8 MB: large.txt"), ("many", "1,000: many/ (1,001)")):
+        task_id, _, reason = state_of(job, goal)
+        assert named in reason and job.tasks[task_id].task.round == 1
+        patch = place.directory / "draft.patch"
+        patch.write_text(fleet.convoy(*reason.rpartition(": convoy ")[2].split()).good().out)
+        git(repo, "apply", str(patch))
+    assert (repo / "large.txt").read_text().split() == [str(number) for number in range(1, 1_500_001)]
+    assert (repo / "small.txt").exists() and (repo / "link").is_symlink()
+    assert len(list((repo / "many").iterdir())) == 1_001
+    assert "too large" in fleet.convoy("task", "rescue", task_id).err
+
+
+def test_an_answer_is_shown_and_stored_whole(place):
+    fleet, answer = place.fleet, "\n".join(("ANSWER: a race", *map(str, range(1, 5_001))))
+    says = "echo 'ANSWER: a race'; seq 5000"
+    job_id = fleet.submit(place.job(sed(says), sed(f"touch fixed; {says}")))
+    assert fleet.convoy("watch", job_id).good().out.count(answer) == 2
+    answers = fleet.convoy("watch", job_id, "-o", "json").json()["answers"]
+    assert [one["answer"] for one in answers] == [answer] * 2
+    assert answer in fleet.convoy("task", "show", answers[0]["task_id"]).out
+
+
+def test_real_agents_continue_their_conversations_with_a_new_budget(place):
+    fleet, server, begun = place.fleet, place.server, len(place.server.asked)
+    server.model = lambda asked: replace(editor(asked), usage=COSTLY)
+    tasks = [
+        {"role": role, "goal": "\n".join(f"RUN echo {step} >> {role}.txt" for step in range(5))}
+        for role in REAL_ROLES
+    ]
+    first = fleet.run_job(place.job(*tasks, budget={"usd": 2.5}))
+    assert first["status"] == "budget_exhausted" and first["spent"]["calls"] > 0
+    second = fleet.convoy("retry", first["job_id"], "--budget", "20", "-o", "json").good().json()
+    tree = place.files(second["branch"])
+    assert [tree[f"{role}.txt"] for role in REAL_ROLES] == [b"0\n1\n2\n3\n4\n"] * 2
+    assert len(server.asked) - begun == 2 * 6, "no step is paid for twice"
 
 
 def test_strong_consistency_holds_for_the_files_that_an_agent_has_opened(place: Place) -> None:

@@ -1,0 +1,79 @@
+"""`convoy retry`: continues a job that has not finished its work."""
+
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, Panel, stderr, with_fleet
+from codeconvoy.orchestrator.cli.jobs import find_job, follow, given_job, run_spec, watch
+from codeconvoy.orchestrator.cli.own_fleet import running_fleet
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.jobs.job_file import roles_asked
+from codeconvoy.orchestrator.jobs.retry import latest_retry, plan_retry
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_state import JobState
+
+
+def retry_job(
+    job: Annotated[str, typer.Argument(help="The job's id, or its first characters.", callback=given_job)],
+    budget: Annotated[
+        float | None,
+        typer.Option(
+            min=0,
+            metavar="DOLLARS",
+            help="The most that the remaining work may cost; 0: no limit. Default: the job's budget again.",
+        ),
+    ] = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Continue the unfinished tasks of a job.
+
+    Coding agents continue from their edits and conversations, and the result goes to the same branch. If no
+    fleet is running, one is started. The exit code is 0 if all work is done, else 1.
+
+    ```sh
+    convoy retry 5f0c
+    convoy retry 5f0c --budget 10
+    ```
+    """
+    found, spec = with_fleet(partial(_plan, wanted=job, budget=budget))
+    if spec is not None:
+        limit = f", with a new budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
+        stderr().print(f"Continuing job {found.job_id} ({found.status}){limit}")
+        run_spec(spec, output)
+    elif found.ended or found.spec is None:
+        stderr().print(f"Job {found.job_id} has succeeded: nothing is left to do")
+        watch(found.job_id, output)
+    else:
+        with running_fleet(load_settings(), roles_asked(found.spec)):
+            watch(found.job_id, output)
+
+
+async def _plan(fleet: Fleet, wanted: str, budget: float | None) -> tuple[JobState, JobSpec | None]:
+    """Return a job's latest retry, and the job that continues it; None if it is running or has succeeded.
+
+    Raises:
+        BadInput: there is no such job, or a running one would need another budget.
+    """
+    projection = fleet.jobs()
+    job = latest_retry(await find_job(projection, wanted), await projection.jobs())
+    if job.spec is None:
+        raise BadInput("job", f"{job.job_id} was never accepted", "Submit it again")
+    if not job.ended and job.ends_as is None:
+        if budget not in (None, job.spec.budget.usd):
+            remedy = f"Leave out --budget, or first run: convoy cancel {job.job_id}"
+            raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", remedy)
+        return job, None
+    if not job.ended:
+        stderr().print(f"Waiting for job {job.job_id} to end…")
+        job = await follow(fleet, job.job_id, lambda before, look: None)
+    return job, None if job.status is JobStatus.SUCCEEDED else await plan_retry(fleet, job, budget)
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command of this module."""
+    app.command("retry", rich_help_panel=Panel.JOBS)(retry_job)

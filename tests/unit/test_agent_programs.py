@@ -178,12 +178,11 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
                 task=contexts.edit().task,
                 begun=none,
                 sandbox=sandbox,
-                checkout=none,
+                checkout=SimpleNamespace(tree=SimpleNamespace(shared=())),  # type: ignore[arg-type]
                 check=none,
                 calls=SimpleNamespace(failure=None),  # type: ignore[arg-type]
                 url="",
                 variables={},
-                objects=str(node),
                 prepared=None,
             )
             return await work._turns("")

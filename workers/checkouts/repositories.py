@@ -59,7 +59,9 @@ class Repositories:
             cache: the worker's cache.
             hosts: those from which submodules may be fetched.
         """
-        self._source, self._cache, self._hosts = source, cache, hosts
+        self.source = source
+        """The repository at the base commit."""
+        self._cache, self._hosts = cache, hosts
         # In the cache, since hard links need one file system.
         parent = cache.resolve() / "checkouts"
         parent.mkdir(parents=True, exist_ok=True)
@@ -93,7 +95,7 @@ class Repositories:
 
     def history(self, heads: tuple[str, ...]) -> History:
         """Return the history up to these commits, with the tags that the repository has now."""
-        return History(self.store, heads, self.store.copy_tags(self._source.repo), self._branch)
+        return History(self.store, heads, self.store.copy_tags(self.source.repo), self._branch)
 
     def submodules(self, files: Files) -> Submodules:
         """Return the submodules of a snapshot.
@@ -102,7 +104,7 @@ class Repositories:
             Unavailable: an allowed host can't be reached.
         """
         result, room = Submodules(), MAX_TREE_BYTES - self.size
-        waiting = [("", files, Submodule(self._source, History(self.store, (), {}), ".git", self.size))]
+        waiting = [("", files, Submodule(self.source, History(self.store, (), {}), ".git", self.size))]
         while waiting:
             folder, inside, parent = waiting.pop()
             for name, entry in inside.items():
@@ -125,7 +127,7 @@ class Repositories:
         """Copy the contents of LFS files, small ones first. Returns the other paths, with the reason."""
         missing: dict[str, str] = {}
         for path, pointer in sorted(pointers.items(), key=lambda item: item[1]):
-            source, store = self._source, self.store
+            source, store = self.source, self.store
             for folder, submodule in submodules.items():
                 if path.startswith(f"{folder}/"):
                     source, store = submodule.source, submodule.history.store
@@ -136,10 +138,10 @@ class Repositories:
     def _add(self, commit: str) -> bool:
         """Add the history of a commit to the store. False if the commit is lost."""
         if commit not in self.store.repo:
-            fetch_commits(self._source, [commit])
-            if commit not in self._source.repo and find_history(commit, self._cache) is None:
+            fetch_commits(self.source, [commit])
+            if commit not in self.source.repo and find_history(commit, self._cache) is None:
                 return False
-            self.store.add(keep_history(self._source.repo, commit, self._cache))
+            self.store.add(keep_history(self.source.repo, commit, self._cache))
         return True
 
     def _open(self, parent: Submodule, files: Files, path: str, room: int) -> Submodule:

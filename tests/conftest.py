@@ -1,6 +1,8 @@
 """Reads the environment through tests.support.services: the fixtures that all suites share."""
 
 import gc
+import os
+import re
 import signal
 import uuid
 from collections.abc import Generator, Iterator
@@ -17,6 +19,14 @@ settings.register_profile(
     "tests", deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True
 )
 settings.load_profile("tests")
+
+
+def pytest_configure() -> None:
+    """Keep the developer's accounts and the settings of their coding agents out of all tests."""
+    for name in list(os.environ):
+        if re.match(r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_", name):
+            del os.environ[name]
+    os.environ.update(CLAUDE_CONFIG_DIR="/nonexistent", CODEX_HOME="/nonexistent")
 
 
 def pytest_collection() -> None:

@@ -11,11 +11,11 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
 
+from codeconvoy.orchestrator.fleet.accounts import accounts_of, with_accounts
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis
@@ -25,13 +25,13 @@ from codeconvoy.schemas.codec import Codec
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job_state import SERVICE_ROLES
 from codeconvoy.schemas.registry import ConfluentRegistry
-from codeconvoy.schemas.roles import NextProvider, Role
+from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.kafka.client import PATIENCE_SECONDS, RETRY_SECONDS
 from codeconvoy.workers.bus.protocol import Bus
 from codeconvoy.workers.llm.prompt_store import Keep
-from codeconvoy.workers.llm.provider import Credentials, key_variable
+from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.roles.registry import load_roles
 
@@ -42,11 +42,10 @@ START_SECONDS = 30.0
 """How long a process of the fleet waits for an answer of a broker to which a whole fleet connects at once."""
 _SECRET_OPTION = re.compile(r"password|secret|token|\.key\.pem|oauthbearer\.config|jaas", re.IGNORECASE)
 """Names of librdkafka's options whose value is a secret."""
+_SECRET_HEADER = re.compile(r"(?:auth|key|token|secret)[\w-]* *: *(?:\w+ )?(\S+)", re.IGNORECASE)
 _SECRET_VARIABLE = re.compile(
     r"(?:API_?KEY|ACCESS_?KEY|PRIVATE_?KEY|TOKEN|SECRET|PASSWORD|PASSWD|CREDENTIALS?)\Z", re.IGNORECASE
 )
-
-Located = TypeVar("Located", Role, NextProvider)
 
 
 class Connection(msgspec.Struct, frozen=True, kw_only=True):
@@ -144,12 +143,8 @@ def credentials_of(
     Those of the models' vendors are settings; one that a role's option `key` names is
     NAME_API_KEY in the environment.
     """
-    found = {name: key.get_secret_value() for name, key in settings.model_keys.items() if key is not None}
-    options = [one.options for role in roles.values() for _, one in role.by_provider()]
-    for name in {given["key"] for given in options if "key" in given} - found.keys():
-        if value := environment.get(key_variable(name)):
-            found[name] = value
-    return {name: key.strip() for name, key in found.items()}  # a secret from a file ends with a newline
+    accounts = accounts_of(settings, roles, environment)
+    return {name: secret for account in accounts for name, secret in account.credentials.items()}
 
 
 def redactor_of(
@@ -158,8 +153,10 @@ def redactor_of(
     """What strikes out every secret that a process with these settings holds. `redis` is its URL."""
     urls = [redis, settings.schema_registry, *environment.values()]
     urls += (one.options.get("base_url", "") for role in roles.values() for _, one in role.by_provider())
+    secrets = credentials_of(settings, roles, environment).values()
     held = [
-        *credentials_of(settings, roles, environment).values(),
+        *secrets,
+        *(value for secret in secrets for value in _SECRET_HEADER.findall(secret)),
         *(str(value) for name, value in settings.kafka_options.items() if _SECRET_OPTION.search(name)),
         *(value for name, value in environment.items() if _SECRET_VARIABLE.search(name)),
         *(secret for url in urls if "://" in url for secret in url_secrets(url)),
@@ -180,21 +177,13 @@ def find_redactor(environment: Mapping[str, str]) -> Redactor:
 
 
 def roles_of(settings: Settings) -> Mapping[str, Role]:
-    """The roles of this fleet; those of a model at the URL that the settings give, if they give one.
+    """The roles of this fleet; those that call a model with its server and the name of its key.
 
     Raises:
         BadInput: the roles file or one of its fields can't be used.
     """
-    urls = {"openai": settings.openai_base_url, "anthropic": settings.anthropic_base_url}
-
-    def located(one: Located) -> Located:
-        url = urls.get(one.provider)
-        return replace(one, options={"base_url": url, **one.options}) if url else one
-
-    return {
-        name: replace(located(role), next=tuple(map(located, role.next)))
-        for name, role in load_roles(settings.roles).items()
-    }
+    roles = load_roles(settings.roles)
+    return {name: with_accounts(role, settings, os.environ) for name, role in roles.items()}
 
 
 async def check_partitions(bus: Bus, topics: Topics) -> None:

@@ -94,6 +94,13 @@ class Settings(BaseSettings):
     """Of any server that speaks OpenAI's API; empty: OpenAI's own."""
     anthropic_api_key: SecretStr | None = Field(None, validation_alias=_vendor("ANTHROPIC_API_KEY"))
     anthropic_base_url: str = Field("", validation_alias=_vendor("ANTHROPIC_BASE_URL"))
+    anthropic_auth_token: SecretStr | None = Field(None, validation_alias=_vendor("ANTHROPIC_AUTH_TOKEN"))
+    """A bearer token, as gateways take it."""
+    anthropic_custom_headers: SecretStr | None = Field(
+        None, validation_alias=_vendor("ANTHROPIC_CUSTOM_HEADERS")
+    )
+    """Lines of `Name: value`, sent with every request."""
+    google_gemini_base_url: str = Field("", validation_alias=_vendor("GOOGLE_GEMINI_BASE_URL"))
     gemini_api_key: SecretStr | None = Field(None, validation_alias=_vendor("GEMINI_API_KEY"))
     """For Gemini CLI."""
 
@@ -102,7 +109,7 @@ class Settings(BaseSettings):
         """The keys by provider."""
         return {
             "openai": self.openai_api_key,
-            "anthropic": self.anthropic_api_key,
+            "anthropic": self.anthropic_api_key or self.anthropic_auth_token,
             "gemini": self.gemini_api_key,
         }
 

@@ -9,7 +9,7 @@ from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.recorded_replies import TTL_SECONDS
 from codeconvoy.workers.repo_map.mapper import Mapper, RedisMaps
-from codeconvoy.workers.roles.factory import coding_agent, make_agent, map_tokens
+from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
 from codeconvoy.workers.tasks.coding_agent_tasks import CodingAgentTasks
@@ -61,12 +61,12 @@ def agent_handler(parts: WorkerParts, role: Role, credentials: Credentials, chai
 def _coding_agent_handler(
     parts: WorkerParts, role: Role, credentials: Credentials, chain: Chain
 ) -> TaskHandler:
-    program, key = coding_agent(role, credentials)
+    program, _ = coding_agent(role, credentials)
     activities = RedisActivities(parts.redis, parts.redis_prefix)
     tools = Tools(
         program, role.prompt, parts.workspaces, parts.writer, activities, parts.agent_id, parts.redact
     )
-    proxy = ModelProxy(program.model, key, chain)
+    proxy = ModelProxy(program.model, agent_access(role, credentials), chain)
     tasks = CodingAgentTasks(
         tools, parts.files, proxy, parts.records, parts.servers, unsandboxed=parts.unsandboxed
     )

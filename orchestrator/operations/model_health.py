@@ -102,7 +102,7 @@ async def call_models(roles: Sequence[Role], credentials: Credentials) -> Sequen
 
 async def _call(role: Role, credentials: Credentials) -> Finding:
     # A coding agent's role has further options, which its model's provider does not know.
-    names = ("base_url", "key", "api") if role.provider == "openai" else ("base_url", "key")
+    names = ("base_url", "key", "headers", *(("api",) if role.provider == "openai" else ()))
     options = {name: role.options[name] for name in names if name in role.options}
     provider, server = open_provider(replace(role, options=options), credentials), server_of(role)
     adapting = AdaptingProvider(provider, server, LocalCells[Dialect](time.monotonic), role.options)

@@ -21,6 +21,7 @@ from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.llm.servers import access_of
 from codeconvoy.workers.redact import Redactor
 from tests.support.agent_model import DONE, editor
 from tests.support.coding_agents import Ended, bridge, claude_argv, codex_argv, installed_agents, run_agent
@@ -64,7 +65,10 @@ class Place:
         url = self.server.url + ("/v1" if self.api == "openai" else "")
         options = {"base_url": url, "price_in": "3", "price_out": "15", "breaker_seconds": "0.5"}
         role = Role("r", RoleKind.EDIT, "edits", self.api, model=MODELS[self.api], options=options)
-        proxy, path = ModelProxy(role, KEY, chain), self.directory / "model.sock"
+        proxy, path = (
+            ModelProxy(role, access_of(role, {role.provider: KEY}), chain),
+            self.directory / "model.sock",
+        )
         origin = Origin("w", "j", "t", 1, budget or Budget())
         try:
             async with proxy.open(origin, path) as calls, bridge(path) as port:

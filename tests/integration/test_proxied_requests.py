@@ -23,6 +23,7 @@ from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.llm.servers import access_of
 from codeconvoy.workers.redact import MARK, Redactor
 from tests.support.llm_server import CUT, STALL, Asked, ModelServer, status
 from tests.support.llm_shapes import APIS, Said, encoded, events, whole
@@ -89,7 +90,10 @@ class Place:
         url = self.server.url + ("/v1" if provider == "openai" else "")
         options = {"base_url": url, "price_in": "3", "price_out": "15", "breaker_seconds": "0.3"}
         role = Role("r", RoleKind.EDIT, "edits", provider, model="m", options=options)
-        proxy, path = ModelProxy(role, self.key, chain), self.directory / f"{task}.sock"
+        proxy, path = (
+            ModelProxy(role, access_of(role, {role.provider: self.key}), chain),
+            self.directory / f"{task}.sock",
+        )
         http = httpx2.AsyncClient(
             transport=httpx2.AsyncHTTPTransport(uds=str(path), verify=trusted()),
             base_url="http://proxy",

@@ -107,8 +107,8 @@ def test_each_model_is_asked_once_and_none_where_a_role_says_so() -> None:
 
 
 @pytest.mark.parametrize("preset", ["claude-code", "codex", "gemini"])
-@pytest.mark.parametrize("model", ["known", ""])
-def test_the_key_and_the_model_of_a_coding_agent_are_checked(preset: str, model: str) -> None:
+@pytest.mark.parametrize("model", ["sonnet", ""])
+def test_only_the_key_of_a_coding_agent_is_checked(preset: str, model: str) -> None:
     with endpoint("known") as server:
         url = server.url + ("/v1" if preset == "codex" else "")
         agent = Role(
@@ -116,7 +116,7 @@ def test_the_key_and_the_model_of_a_coding_agent_are_checked(preset: str, model:
         )
         [good] = check(agent, keys=dict.fromkeys(("anthropic", "openai", "gemini"), KEY))["r"]
         [wrong] = check(agent, keys=dict.fromkeys(("anthropic", "openai", "gemini"), "expired"))["r"]
-    assert good == ModelCheck(good.server) and server.asked == [model, model]
+    assert good == ModelCheck(good.server) and server.asked == ["", ""]
     assert wrong.bad is not None and "key is not accepted" in wrong.bad.reason
 
 

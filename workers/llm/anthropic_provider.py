@@ -5,6 +5,7 @@ one call is one HTTP request. The API takes neither a temperature nor a seed. Re
 server can do that, so that a silent one is noticed long before the deadline.
 """
 
+from collections.abc import Mapping
 from typing import Any
 
 from typing_extensions import override
@@ -14,6 +15,7 @@ from codeconvoy.workers.llm.dialect import BLOCKS, STREAM, WHOLE
 from codeconvoy.workers.llm.exchange import Server, server_name, taken
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Provider, Reply
 from codeconvoy.workers.llm.replies import MessagesReader
+from codeconvoy.workers.llm.servers import ServerAccess, key_headers
 
 API = "https://api.anthropic.com"
 
@@ -23,17 +25,28 @@ class AnthropicProvider(Provider):
 
     name = "anthropic"
 
-    def __init__(self, key: str, *, base_url: str = API, idle_seconds: float = IDLE_SECONDS) -> None:
+    def __init__(
+        self,
+        key: str,
+        *,
+        base_url: str = API,
+        idle_seconds: float = IDLE_SECONDS,
+        headers: Mapping[str, str] | None = None,
+    ) -> None:
         """Nothing is sent before the first call.
 
         Args:
             key: the secret. It is passed on explicitly, so the SDK looks for no other.
             base_url: without the version and without a slash at the end.
             idle_seconds: a stream that is silent for longer is given up.
+            headers: sent instead of the header with the key (see `access_of`).
         """
         import anthropic
 
-        http = anthropic.DefaultAsyncHttpxClient(verify=trusted())
+        access = ServerAccess(base_url, key, headers or key_headers(self.name, key or "none"))
+        http = anthropic.DefaultAsyncHttpxClient(
+            verify=trusted(), event_hooks={"request": [access.authenticate]}
+        )
         self._client = anthropic.AsyncAnthropic(
             api_key=key or "none", base_url=base_url, max_retries=0, http_client=http
         )

@@ -5,7 +5,7 @@ that one call is one HTTP request. Replies are streamed, if the server can do th
 noticed long before the deadline.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from typing_extensions import override
@@ -15,6 +15,7 @@ from codeconvoy.workers.llm.dialect import DEVELOPER, LIMITS, STREAM, SYSTEM, WH
 from codeconvoy.workers.llm.exchange import Server, server_name, taken
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Message, Provider, Reply
 from codeconvoy.workers.llm.replies import Completion, Response
+from codeconvoy.workers.llm.servers import ServerAccess, key_headers
 
 API = "https://api.openai.com/v1"
 _SCHEMA_NAME = "answer"
@@ -32,6 +33,7 @@ class OpenAIProvider(Provider):
         base_url: str = API,
         api: Literal["responses", "chat"] = "responses",
         idle_seconds: float = IDLE_SECONDS,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         """Nothing is sent before the first call.
 
@@ -40,11 +42,15 @@ class OpenAIProvider(Provider):
             base_url: with the version, without a slash at the end.
             api: `responses` for OpenAI's own, `chat` for compatible servers.
             idle_seconds: a stream that is silent for longer is given up.
+            headers: sent instead of the header with the key (see `access_of`).
         """
         import openai
 
         self._api = api
-        http = openai.DefaultAsyncHttpxClient(verify=trusted())
+        access = ServerAccess(base_url, key, headers or key_headers(self.name, key or "none"))
+        http = openai.DefaultAsyncHttpxClient(
+            verify=trusted(), event_hooks={"request": [access.authenticate]}
+        )
         self._client = openai.AsyncOpenAI(
             api_key=key or "none", base_url=base_url, max_retries=0, http_client=http
         )

@@ -25,9 +25,14 @@ Credentials = Mapping[str, str]
 entry point: nothing here reads the environment."""
 
 
-def key_variable(name: str) -> str:
-    """The environment variable that holds the key of this name."""
-    return f"{name.upper().replace('-', '_')}_API_KEY"
+def key_variable(name: str, kind: str = "API_KEY") -> str:
+    """Return the environment variable that holds the key of this name.
+
+    A key from a coding agent's own configuration is named after its source: `$VARIABLE` or `~/file`.
+    """
+    if name.startswith(("$", "~")):
+        return name.removeprefix("$")
+    return f"{name.upper().replace('-', '_')}_{kind}"
 
 
 DEFAULT_MAX_OUTPUT_TOKENS = 16_384

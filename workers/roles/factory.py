@@ -26,7 +26,8 @@ from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.llm.chain import Switch
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
-from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, key_variable, server_of
+from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of
+from codeconvoy.workers.llm.servers import VERSIONS, ServerAccess, access_of, url_of
 from codeconvoy.workers.repo_map import repo_map
 from codeconvoy.workers.roles.codemod_check import check_codemod
 
@@ -107,6 +108,10 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
         reason = "a coding agent edits files, and has no further providers"
         raise BadInput(f"roles.{role.name}.{field}", reason, f"Leave {field} out, or use another provider")
     program = program_of(role)
+    if setting := role.options.get("unsupported"):  # see `Account`
+        reason = f"the worker can't reach the model as {program.preset.title} does: it is set up by {setting}"
+        remedy = "Set the role's options base_url and key to a server with the vendor's API"
+        raise BadInput(f"roles.{role.name}.options.base_url", reason, remedy)
     model = program.model
     known = _OPENAI_OPTIONS if model.provider == "openai" else _MODEL_OPTIONS
     _check_options(role, {**known, **OWN_OPTIONS})
@@ -114,8 +119,19 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
     if program.preset.needs_model and not role.model:
         remedy = f"Set model under [roles.{role.name}] in the roles file"
         raise BadInput(f"roles.{role.name}.model", f"{program.preset.title} needs a model", remedy)
-    needs_key = model_of(role) is not role
-    return program, _credential(model, credentials) if needs_key else ""
+    return program, agent_access(role, credentials).secret
+
+
+def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
+    """Return how the worker reaches the model of a coding agent's role.
+
+    Raises:
+        BadInput: the key is missing, or can't be sent.
+    """
+    model = model_of(role)
+    if model is role:  # a program of the user's own, or one with a login: it gets no key
+        return ServerAccess(url_of(program_of(role).model))
+    return access_of(model, credentials)
 
 
 def check_declared(role: Role, credentials: Credentials) -> None:
@@ -128,9 +144,9 @@ def check_declared(role: Role, credentials: Credentials) -> None:
         with _placed(role, place):
             match one.provider:
                 case "openai":
-                    _key(one, credentials, _OPENAI_OPTIONS)
+                    _access(one, credentials, _OPENAI_OPTIONS)
                 case "anthropic":
-                    _key(one, credentials, _MODEL_OPTIONS)
+                    _access(one, credentials, _MODEL_OPTIONS)
                 case "command":
                     _check_options(one, _COMMAND_OPTIONS)
                     _argv(one)
@@ -198,6 +214,7 @@ _FLAG = (r"true|false", "Use true or false")
 _MODEL_OPTIONS: Mapping[str, tuple[str, str]] = {
     "base_url": (r"https?://[^\s/]+\S*", "Give a URL that starts with http:// or https://"),
     "key": _TEXT,
+    "headers": _TEXT,
     "breaker_failures": _COUNT,
     "breaker_seconds": _NUMBER,
     "check_at_start": _FLAG,
@@ -264,25 +281,27 @@ def _codemod(role: Role) -> Agent:
 
 
 def _openai(role: Role, credentials: Credentials) -> "OpenAIProvider":
-    from codeconvoy.workers.llm.openai_provider import API, OpenAIProvider
+    from codeconvoy.workers.llm.openai_provider import OpenAIProvider
 
-    key = _key(role, credentials, _OPENAI_OPTIONS)
+    access = _access(role, credentials, _OPENAI_OPTIONS)
     api = role.options.get("api") or ("chat" if "base_url" in role.options else "responses")
     return OpenAIProvider(
-        key,
-        base_url=role.options.get("base_url", API).rstrip("/"),
+        access.secret,
+        base_url=access.url,
+        headers=access.headers,
         api="chat" if api == "chat" else "responses",
         idle_seconds=_idle_seconds(role),
     )
 
 
 def _anthropic(role: Role, credentials: Credentials) -> "AnthropicProvider":
-    from codeconvoy.workers.llm.anthropic_provider import API, AnthropicProvider
+    from codeconvoy.workers.llm.anthropic_provider import AnthropicProvider
 
-    key = _key(role, credentials, _MODEL_OPTIONS)
+    access = _access(role, credentials, _MODEL_OPTIONS)
     return AnthropicProvider(
-        key,
-        base_url=role.options.get("base_url", API).rstrip("/"),
+        access.secret,
+        base_url=access.url.removesuffix(VERSIONS[role.provider]),
+        headers=access.headers,
         idle_seconds=_idle_seconds(role),
     )
 
@@ -291,28 +310,14 @@ def _idle_seconds(role: Role) -> float:
     return float(role.options.get("idle_seconds", IDLE_SECONDS))
 
 
-def _key(role: Role, credentials: Credentials, known: Mapping[str, tuple[str, str]]) -> str:
-    """The key of a model's role, once its options and model are there."""
+def _access(role: Role, credentials: Credentials, known: Mapping[str, tuple[str, str]]) -> ServerAccess:
+    """Return how the server of a model's role is reached, once its options and model are there."""
     _check_options(role, known)
     check_prices(role)
     if not role.model:
         remedy = f"Set model under [roles.{role.name}] or [defaults] in the roles file"
         raise BadInput(f"roles.{role.name}.model", f"the provider {role.provider!r} needs a model", remedy)
-    return _credential(role, credentials)
-
-
-def _credential(role: Role, credentials: Credentials) -> str:
-    """The key of a model's role. A `base_url` may need none."""
-    name = role.options.get("key", role.provider)
-    key, reason = credentials.get(name, ""), ""
-    if not key and ("key" in role.options or "base_url" not in role.options):
-        reason = f"there is no key {name!r} for {role.provider!r}"
-    elif not key.isascii() or not key.isprintable() or " " in key:  # HTTP can't send it, and would quote it
-        reason = f"the key {name!r} has characters that no key has, such as spaces or typographic quotes"
-    if reason:
-        remedy = f"Set the key {name!r} where this process starts ({key_variable(name)})"
-        raise BadInput(f"roles.{role.name}.provider", reason, remedy)
-    return key
+    return access_of(role, credentials)
 
 
 def _argv(role: Role) -> Sequence[str]:

@@ -6,14 +6,15 @@ outage is none of the two, and neither is a server that has no such endpoint: th
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.llm.model_lookup import look_up
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure, key_variable, server_of
-from codeconvoy.workers.llm.servers import look_up
+from codeconvoy.workers.llm.servers import access_of
 
 SECONDS = 5.0
 """For the answer of one server."""
@@ -55,6 +56,8 @@ async def check_models(
 
 def _to_ask(role: Role) -> list[tuple[str, Role]]:
     """The role by each of its providers that is a model's, except for those that shall not be asked."""
+    if role.provider == CODING_AGENT:
+        role = replace(role, model="")  # it may be an alias that only the program knows, such as `sonnet`
     return [
         (place, one)
         for place, one in model_of(role).by_provider()
@@ -68,7 +71,7 @@ def _question(role: Role) -> tuple[str, str]:
 
 async def _ask(role: Role, credentials: Credentials, seconds: float) -> CallFailed | None:
     try:
-        await look_up(role, credentials.get(role.options.get("key", role.provider), ""), seconds)
+        await look_up(role, access_of(role, credentials), seconds)
     except CallFailed as failed:
         return failed
     return None
@@ -80,7 +83,8 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
     if failed is None:
         return ModelCheck(server)
     skip = "check_at_start = false leaves this check out"
-    if failed.failure is Failure.KEY:
+    # A key that may call models, but not list them, is enough for a coding agent.
+    if failed.failure is Failure.KEY and (role.model or failed.status != 403):
         key = role.options.get("key", role.provider)
         remedy = (
             f"Correct the key {key!r} ({key_variable(key)}), or give it the right to read models ({skip})"

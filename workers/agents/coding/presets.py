@@ -6,6 +6,7 @@ import tomllib
 from collections.abc import Mapping, Sequence
 from functools import cache
 from importlib.resources import files
+from pathlib import Path
 from typing import Literal
 
 import msgspec
@@ -29,6 +30,11 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Arguments with which the program exits with status 0 if it is logged in."""
     renew: str
     """The command that logs in."""
+
+    def directory_in(self, environment: Mapping[str, str]) -> Path:
+        """Return the program's directory for the user who has these environment variables."""
+        home = Path(environment.get("HOME") or "/nonexistent")
+        return Path(environment.get(self.variable) or home / self.directory)
 
 
 class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -35,7 +35,7 @@ from codeconvoy.workers.llm.provider import (
     reply_of,
 )
 from codeconvoy.workers.llm.proxy.endpoints import reader_for
-from codeconvoy.workers.llm.servers import key_headers
+from codeconvoy.workers.llm.servers import ServerAccess
 from codeconvoy.workers.redact import MARK, Redactor, spellings
 
 _OF_CONNECTION = frozenset(
@@ -71,20 +71,19 @@ class ForwardingProvider(Provider):
     """A provider that forwards the requests of agents."""
 
     def __init__(
-        self, provider: str, server: str, base_url: str, key: str, idle_seconds: float, redact: Redactor
+        self, provider: str, server: str, access: ServerAccess, idle_seconds: float, redact: Redactor
     ) -> None:
         """Nothing is sent before the first call.
 
         Args:
             provider: whose API it is.
             server: named in errors.
-            base_url: with the version, without a slash at the end.
-            key: the secret; empty if the server needs none.
+            access: its address and credentials.
             idle_seconds: a stream that is silent for longer is given up.
             redact: knows the other secrets of this process.
         """
         self.name = provider
-        self._server, self._base_url, self._key, self._idle = server, base_url, key, idle_seconds
+        self._server, self._access, self._key, self._idle = server, access, access.secret, idle_seconds
         self._redact = redact
         # A redirect could lead the key to another host.
         self._client = httpx2.AsyncClient(follow_redirects=False, verify=trusted())
@@ -114,8 +113,8 @@ class ForwardingProvider(Provider):
         added = _added(request, sent)
         async with self._client.stream(
             sent.method,
-            self._base_url + sent.target,
-            headers={**without(sent.headers, _OF_CONNECTION | _KEYS), **key_headers(self.name, self._key)},
+            self._access.url + sent.target,
+            headers={**without(sent.headers, _OF_CONNECTION | _KEYS), **self._access.headers},
             content=with_fields(sent.body, added) or None,
             timeout=timeout_of(stream=sent.is_stream, idle_seconds=self._idle),
         ) as response:

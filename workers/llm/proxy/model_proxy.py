@@ -15,6 +15,7 @@ from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import CLOSE_SECONDS, AgentCalls
 from codeconvoy.workers.llm.proxy.models import Models
+from codeconvoy.workers.llm.servers import ServerAccess
 
 MAX_BODY_BYTES = 32 * 2**20
 """The APIs take no more."""
@@ -23,16 +24,16 @@ MAX_BODY_BYTES = 32 * 2**20
 class ModelProxy:
     """Stands between the coding agents of a role and their model."""
 
-    def __init__(self, role: Role, key: str, chain: Chain) -> None:
+    def __init__(self, role: Role, access: ServerAccess, chain: Chain) -> None:
         """Nothing is sent yet.
 
         Args:
             role: its provider is the API that the agents speak, `anthropic`, `openai` or `gemini`; its
                 options are those of this provider.
-            key: the secret for the server; empty if it needs none.
+            access: the address and credentials of the server.
             chain: puts the safeguards around the calls.
         """
-        self._models = Models(role, key, chain)
+        self._models = Models(role, access, chain)
 
     @asynccontextmanager
     async def open(self, origin: Origin, path: Path) -> AsyncIterator[AgentCalls]:

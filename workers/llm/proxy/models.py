@@ -8,7 +8,7 @@ from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Provider, server_of
 from codeconvoy.workers.llm.proxy.forwarding import ForwardingProvider
-from codeconvoy.workers.llm.servers import url_of
+from codeconvoy.workers.llm.servers import ServerAccess
 from codeconvoy.workers.redact import Redactor
 
 MAX_MODELS = 16
@@ -20,15 +20,13 @@ REPLY_TTL_SECONDS = 3 * 3_600
 class Models:
     """The models behind one role. Agents use others, too, for small work such as titles."""
 
-    def __init__(self, role: Role, key: str, chain: Chain) -> None:
+    def __init__(self, role: Role, access: ServerAccess, chain: Chain) -> None:
         """The arguments are those of `ModelProxy`."""
         options = {"reply_ttl_seconds": str(REPLY_TTL_SECONDS), **role.options}
         self.role = replace(role, options=options)
         self._chain = chain
         idle = float(options.get("idle_seconds", IDLE_SECONDS))
-        self._forwarding = ForwardingProvider(
-            role.provider, server_of(role), url_of(role), key, idle, chain.redact
-        )
+        self._forwarding = ForwardingProvider(role.provider, server_of(role), access, idle, chain.redact)
         self._providers: dict[str, Provider] = {}
 
     @property

@@ -1,0 +1,103 @@
+"""Gives each role the server and the credentials that the user's environment configures.
+
+Secrets that are set beside a server's address belong to that server. A role with another `base_url` gets them
+only if its option `key` asks for them.
+"""
+
+import shutil
+from collections.abc import Mapping
+from dataclasses import replace
+
+from pydantic import SecretStr
+
+from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
+from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION, configured_account
+from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.llm.provider import key_variable
+from codeconvoy.workers.llm.servers import NO_KEY, Account, is_same_server
+
+_URL_VARIABLES = {
+    "openai": "OPENAI_BASE_URL",
+    "anthropic": "ANTHROPIC_BASE_URL",
+    "gemini": "GOOGLE_GEMINI_BASE_URL",
+}
+_SECRET_KINDS = ("API_KEY", "AUTH_TOKEN", "CUSTOM_HEADERS")
+
+
+def account_named(name: str, settings: Settings, environment: Mapping[str, str]) -> Account:
+    """Return the account of a vendor, or the one that a role's option `key` names."""
+    variables = [key_variable(name, kind) for kind in _SECRET_KINDS]
+    if name not in _URL_VARIABLES:
+        return Account(name, "", *(environment.get(variable, "") for variable in variables))
+    url, shared_url = getattr(settings, _URL_VARIABLES[name].lower()), environment.get(_URL_VARIABLES[name])
+    # If CONVOY_…_BASE_URL replaces the server of other programs, their secrets are not meant for it.
+    is_replaced = bool(shared_url and url and not is_same_server(url, shared_url))
+
+    def secret(variable: str) -> str:
+        if is_replaced:
+            return environment.get(f"{ENV_PREFIX}{variable}", "")
+        setting: SecretStr | None = getattr(settings, variable.lower(), None)
+        return setting.get_secret_value() if setting else environment.get(variable, "")
+
+    return Account(name, url, *map(secret, variables))
+
+
+def default_account(role: Role, settings: Settings, environment: Mapping[str, str]) -> Account | None:
+    """Return the account of a role's first provider if its options name none; None if it calls no model."""
+    if role.provider != CODING_AGENT:
+        return (
+            account_named(role.provider, settings, environment) if role.provider in _URL_VARIABLES else None
+        )
+    name = role.options.get("preset", "")
+    if name not in presets():
+        return account_named("openai", settings, environment) if "key" in role.options else None
+    preset = presets()[name]
+    account = account_named(preset.api, settings, environment)
+    is_installed = "argv" in role.options or shutil.which(preset.program, path=environment.get("PATH"))
+    return configured_account(name, account, environment) if is_installed else account
+
+
+def with_accounts(role: Role, settings: Settings, environment: Mapping[str, str]) -> Role:
+    """Return a role whose providers name their server and their key in their options."""
+    first, *others = (
+        _options(one, default_account(one, settings, environment)) for _, one in role.by_provider()
+    )
+    further = tuple(replace(one, options=options) for one, options in zip(role.next, others, strict=True))
+    return replace(role, options=first, next=further)
+
+
+def _options(role: Role, account: Account | None) -> Mapping[str, str]:
+    options = dict(role.options)
+    if account is None or ("login" in options and account.name != SUBSCRIPTION):
+        return options
+    if options.pop("login", None):  # the token for unattended use takes its place
+        options.setdefault("internet", "true")
+    if account.unsupported and not options.keys() & {"base_url", "key"}:
+        return {**options, "unsupported": account.unsupported}
+    if account.url:
+        options.setdefault("base_url", account.url)
+    if "key" in options:
+        return options
+    is_elsewhere = "base_url" in options and not is_same_server(options["base_url"], account.url)
+    if is_elsewhere and (account.url or account.name == SUBSCRIPTION):
+        options["key"] = NO_KEY
+    elif account.name not in _URL_VARIABLES:
+        options["key"] = account.name if account.credentials or not account.url else NO_KEY
+    if options.get("key") == SUBSCRIPTION:  # this token may only call models, not list them
+        options.setdefault("check_at_start", "false")
+    return options
+
+
+def accounts_of(
+    settings: Settings, roles: Mapping[str, Role], environment: Mapping[str, str]
+) -> list[Account]:
+    """Return all accounts that these roles may use."""
+    providers = [one for role in roles.values() for _, one in role.by_provider()]
+    defaults = filter(None, (default_account(one, settings, environment) for one in providers))
+    accounts = {account.name: account for account in defaults}
+    named = {*_URL_VARIABLES, *(one.options["key"] for one in providers if "key" in one.options)}
+    return [
+        *accounts.values(),
+        *(account_named(one, settings, environment) for one in named - accounts.keys()),
+    ]

@@ -1,0 +1,146 @@
+"""Which server a role calls, and which secrets go there."""
+
+import asyncio
+import json
+import os
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.connection import credentials_of, redactor_of, roles_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.llm.provider import CallFailed
+from codeconvoy.workers.roles.factory import agent_access, check_declared, coding_agent, open_provider
+from tests.support.llm_server import ModelServer, status
+from tests.support.scripted_provider import request
+
+GATEWAY, OTHER = "https://gateway.invalid", "https://other.invalid"
+
+
+@pytest.fixture
+def configure(tmp_path, monkeypatch):
+    """Set variables and a roles file, and return a role with the credentials. Agents count as installed."""
+    for program in ("claude", "codex", "gemini"):
+        (tmp_path / program).touch(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    for directory in ("CLAUDE_CONFIG_DIR", "CODEX_HOME"):
+        monkeypatch.setenv(directory, str(tmp_path))
+
+    def configured(role, table="", **variables):
+        for name, value in variables.items():
+            monkeypatch.setenv(name, value)
+        (tmp_path / "roles.toml").write_text(f"[roles.{role}]\n{table}")
+        settings = load_settings(roles=tmp_path / "roles.toml")
+        roles = roles_of(settings)
+        return roles[role], credentials_of(settings, roles, os.environ)
+
+    return configured
+
+
+def reached(configured):
+    check_declared(*configured)
+    access = agent_access(*configured)
+    return access.url, access.headers
+
+
+@pytest.mark.parametrize(
+    ("role", "url", "secret", "version", "headers"),
+    [
+        ("claude-code", "ANTHROPIC_BASE_URL", "ANTHROPIC_API_KEY", "/v1", {"x-api-key": "k"}),
+        ("claude-code", "ANTHROPIC_BASE_URL", "ANTHROPIC_AUTH_TOKEN", "/v1", {"authorization": "Bearer k"}),
+        (
+            "claude-code",
+            "ANTHROPIC_BASE_URL",
+            "CLAUDE_CODE_OAUTH_TOKEN",
+            "/v1",
+            {"authorization": "Bearer k"},
+        ),
+        ("codex", "OPENAI_BASE_URL", "OPENAI_API_KEY", "", {"authorization": "Bearer k"}),
+        ("codex", "OPENAI_BASE_URL", "CODEX_API_KEY", "", {"authorization": "Bearer k"}),
+        ("gemini", "GOOGLE_GEMINI_BASE_URL", "GEMINI_API_KEY", "/v1beta", {"x-goog-api-key": "k"}),
+    ],
+)
+def test_a_gateways_secret_goes_to_that_gateway_only(configure, role, url, secret, version, headers):
+    assert reached(configure(role, **{url: GATEWAY, secret: "k"})) == (GATEWAY + version, headers)
+    assert reached(configure(role, f'options.base_url = "{GATEWAY}:443/team"'))[1] == headers
+    assert reached(configure(role, f'options.base_url = "{OTHER}"')) == (OTHER + version, {})
+
+
+def test_a_role_can_ask_for_the_key_of_another_server_or_for_none(configure):
+    own = f'options.base_url = "{OTHER}"\n'
+    assert reached(configure("claude-code", own, ANTHROPIC_API_KEY="k"))[1] == {"x-api-key": "k"}
+    assert reached(configure("claude-code", own + 'options.key = "none"'))[1] == {}
+    asking = configure("claude-code", own + 'options.key = "anthropic"', ANTHROPIC_BASE_URL=GATEWAY)
+    assert reached(asking)[1] == {"x-api-key": "k"}
+
+
+def test_the_fleets_own_server_does_not_get_the_token_of_other_programs(configure):
+    configure("claude-code", ANTHROPIC_BASE_URL=GATEWAY, ANTHROPIC_AUTH_TOKEN="theirs")
+    own = configure("claude-code", CONVOY_ANTHROPIC_BASE_URL=OTHER, CONVOY_ANTHROPIC_API_KEY="ours")
+    assert reached(own) == (f"{OTHER}/v1", {"x-api-key": "ours"})
+
+
+def test_a_gateway_in_an_agents_own_settings_is_used_by_that_agent(configure, tmp_path):
+    (tmp_path / "settings.json").write_text(json.dumps({"env": {"ANTHROPIC_BASE_URL": GATEWAY}}))
+    (tmp_path / "config.toml").write_text(
+        f'model_provider = "corp"\n[model_providers.corp]\nbase_url = "{OTHER}/v1"\nenv_key = "CORP"\n'
+        'http_headers = { X-Team = "shop" }'
+    )
+    assert reached(configure("claude-code", ANTHROPIC_API_KEY="k")) == (f"{GATEWAY}/v1", {"x-api-key": "k"})
+    codex = configure("codex", OPENAI_API_KEY="the-vendors", CORP="c")
+    assert reached(codex) == (f"{OTHER}/v1", {"authorization": "Bearer c", "x-team": "shop"})
+
+
+@pytest.mark.parametrize(
+    ("role", "file", "content", "named"),
+    [
+        ("claude-code", "settings.json", '{"env": {"CLAUDE_CODE_USE_BEDROCK": 1}}', "USE_BEDROCK"),
+        ("claude-code", "settings.json", '{"apiKeyHelper": "vault read"}', "apiKeyHelper"),
+        ("claude-code", "settings.json", "{", "settings.json, which can't be read"),
+        ("codex", "config.toml", 'model_provider = "amazon-bedrock"', "amazon-bedrock"),
+    ],
+)
+def test_an_unsupported_way_to_a_model_is_refused_by_name(configure, tmp_path, role, file, content, named):
+    (tmp_path / file).write_text(content)
+    with pytest.raises(BadInput, match=named):
+        reached(configure(role, OPENAI_API_KEY="k"))
+    assert reached(configure(role, f'options.base_url = "{OTHER}/v1"'))[0] == f"{OTHER}/v1"
+
+
+def test_a_subscription_is_for_claude_code_only(configure):
+    with pytest.raises(BadInput, match="there is no key"):
+        open_provider(
+            *configure("generator", 'provider = "anthropic"\nmodel = "m"', CLAUDE_CODE_OAUTH_TOKEN="t")
+        )
+    assert reached(configure("claude-code", f'options.base_url = "{OTHER}"'))[1] == {}
+    program, token = coding_agent(*configure("claude-code", 'options.login = "~/.claude"'))
+    assert (program.login, token) == (None, "t")
+
+
+def test_a_bad_header_is_refused_and_a_secret_one_is_redacted(configure):
+    with pytest.raises(BadInput, match="ANTHROPIC_CUSTOM_HEADERS: header 2") as caught:
+        reached(configure("claude-code", ANTHROPIC_CUSTOM_HEADERS="X-Corp-Key: c0rp-12345678\nhunter2"))
+    assert "hunter2" not in str(caught.value)
+    assert redactor_of(load_settings(), {}, os.environ, "")("bad c0rp-12345678") == "bad [secret]"
+
+
+@pytest.mark.parametrize("provider", ["anthropic", "openai"])
+def test_the_sdks_send_secrets_to_their_server_only(configure, provider):
+    async def call(configured):
+        opened = open_provider(*configured)
+        try:
+            await opened.call(request())
+        finally:
+            await opened.close()
+
+    table = f'provider = "{provider}"\nmodel = "m"\noptions.headers = ["X-Team: the shop"]\n'
+    with ModelServer(key="private") as gateway, ModelServer() as other:
+        given = {"BASE_URL": f"{gateway.url}/v1", "API_KEY": "private", "CUSTOM_HEADERS": "X-Corp: private"}
+        configured = configure("generator", table, **{f"{provider.upper()}_{k}": v for k, v in given.items()})
+        asyncio.run(call(configured))
+        assert gateway.asked[0].headers.items() >= {("x-corp", "private"), ("x-team", "the shop")}
+        gateway.script.append(status(307, {"location": f"{other.url}/v1/messages"}))
+        for one in (configured, configure("generator", f'{table}options.base_url = "{other.url}/v1"')):
+            with pytest.raises(CallFailed):
+                asyncio.run(call(one))
+    assert other.asked and not any("private" in str(asked.headers) for asked in other.asked)

@@ -1,0 +1,120 @@
+"""Finds the server and the credentials that Claude Code and Codex use in their user's shell.
+
+Both can be pointed at a gateway in a file of their own. If that file were ignored, the gateway's key from the
+environment would go to the vendor. Only the user's files are read, never a repository's.
+"""
+
+import json
+import tomllib
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.llm.servers import Account
+
+SUBSCRIPTION = "$CLAUDE_CODE_OAUTH_TOKEN"
+"""The name of the account whose token `claude setup-token` prints."""
+_CLOUDS = ("CLAUDE_CODE_USE_BEDROCK", "CLAUDE_CODE_USE_VERTEX", "CLAUDE_CODE_USE_FOUNDRY")
+T = TypeVar("T")
+
+
+class _ClaudeSettings(msgspec.Struct, rename="camel"):
+    env: dict[str, object] = {}
+    api_key_helper: str = ""
+
+
+class _CodexProvider(msgspec.Struct):
+    base_url: str = ""
+    env_key: str = ""
+    experimental_bearer_token: str = ""
+    requires_openai_auth: bool = False
+    http_headers: dict[str, str] = {}
+    env_http_headers: dict[str, str] = {}
+    query_params: object = None
+    auth: object = None
+
+
+class _CodexSettings(msgspec.Struct):
+    openai_base_url: str = ""
+    model_provider: str = "openai"
+    model_providers: dict[str, _CodexProvider] = {}
+
+
+def configured_account(preset: str, default: Account, environment: Mapping[str, str]) -> Account:
+    """Return the account that a preset's program uses; `default` is that of the vendor's variables."""
+    read, login = _READERS.get(preset), presets()[preset].login
+    if read is None or login is None:
+        return default
+    try:
+        return read(login.directory_in(environment), default, environment)
+    except BadInput as bad:  # it must stop this agent only, not every command
+        return replace(default, unsupported=f"{bad.field}, which {bad.reason}")
+
+
+def read_settings(path: Path, shape: type[T]) -> T:
+    """Read a program's JSON or TOML file. A missing file is an empty one.
+
+    Raises:
+        BadInput: the file can't be read.
+    """
+    try:
+        text = path.read_text("utf-8-sig").strip() if path.is_file() else ""
+        parsed = tomllib.loads(text) if path.suffix == ".toml" else json.loads(text or "{}")
+        return msgspec.convert(parsed, shape)
+    except (OSError, ValueError, msgspec.ValidationError) as error:
+        raise BadInput(str(path), f"can't be read: {error}", "Correct the file") from error
+
+
+def _claude_code(directory: Path, default: Account, environment: Mapping[str, str]) -> Account:
+    settings = read_settings(directory / "settings.json", _ClaudeSettings)
+    own = {name: str(value) for name, value in settings.env.items()}
+    variables = {**environment, **own}
+    account = Account(
+        default.name,
+        url=own.get("ANTHROPIC_BASE_URL", default.url),
+        key=own.get("ANTHROPIC_API_KEY", default.key),
+        token=own.get("ANTHROPIC_AUTH_TOKEN", default.token),
+        headers=own.get("ANTHROPIC_CUSTOM_HEADERS", default.headers),
+    )
+    if account != default:
+        account = replace(account, name="~/.claude/settings.json")
+    for cloud in _CLOUDS:
+        if variables.get(cloud, "").lower() in ("1", "true", "yes", "on"):
+            return replace(account, unsupported=cloud)
+    if account.key or account.token:
+        return account
+    if settings.api_key_helper:
+        return replace(account, unsupported="apiKeyHelper")
+    token = variables.get(SUBSCRIPTION.removeprefix("$"))
+    return replace(account, name=SUBSCRIPTION, token=token) if token else account
+
+
+def _codex(directory: Path, default: Account, environment: Mapping[str, str]) -> Account:
+    settings, source = read_settings(directory / "config.toml", _CodexSettings), "~/.codex/config.toml"
+    if key := environment.get("CODEX_API_KEY"):
+        default = replace(default, name="$CODEX_API_KEY", key=key)
+    if settings.model_provider == "openai":
+        return replace(default, url=settings.openai_base_url or default.url)
+    provider = settings.model_providers.get(settings.model_provider)
+    if provider is None or not provider.base_url or provider.query_params or provider.auth:
+        return replace(default, unsupported=f"model_provider {settings.model_provider!r}")
+    key = environment.get(provider.env_key, provider.experimental_bearer_token)
+    from_variables = {name: environment.get(one, "") for name, one in provider.env_http_headers.items()}
+    headers = {**provider.http_headers, **from_variables}
+    return Account(
+        source,
+        url=provider.base_url,
+        key=key or (default.key if provider.requires_openai_auth else ""),
+        headers="\n".join(f"{name}: {value}" for name, value in headers.items() if value),
+    )
+
+
+_READERS: Mapping[str, Callable[[Path, Account, Mapping[str, str]], Account]] = {
+    "claude-code": _claude_code,
+    "codex": _codex,
+}

@@ -43,6 +43,13 @@ class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return self.nano_usd / NANO
 
 
+class Assumed(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Money that is booked without knowing what the vendor bills."""
+
+    nano_usd: int
+    reason: str
+
+
 class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A call that has begun and has not ended."""
 
@@ -60,6 +67,8 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     """In the order in which they began."""
     calls: int = 0
     """That have begun."""
+    assumed: Mapping[str, int] = {}
+    """The billionths of a dollar in `spent` that are assumed, by reason."""
 
     @property
     def total(self) -> Amounts:
@@ -83,15 +92,18 @@ def began(ledger: Ledger, call_id: str, worst: Amounts, timestamp: int) -> Ledge
     spent = ledger.spent
     if len(open_calls) > MAX_OPEN_CALLS:
         spent += open_calls.pop(next(iter(open_calls))).worst
-    return Ledger(spent=spent, open=open_calls, calls=ledger.calls + 1)
+    return msgspec.structs.replace(ledger, spent=spent, open=open_calls, calls=ledger.calls + 1)
 
 
-def ended(ledger: Ledger, call_id: str, spent: Amounts) -> Ledger:
+def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assumed] = ()) -> Ledger:
     """The ledger after a call has ended. One that is not open counts already."""
     if call_id not in ledger.open:
         return ledger
     rest = {name: call for name, call in ledger.open.items() if name != call_id}
-    return Ledger(spent=ledger.spent + spent, open=rest, calls=ledger.calls)
+    by_reason = dict(ledger.assumed)
+    for one in assumed:
+        by_reason[one.reason] = by_reason.get(one.reason, 0) + one.nano_usd
+    return Ledger(spent=ledger.spent + spent, open=rest, calls=ledger.calls, assumed=by_reason)
 
 
 def has_cap(budget: Budget) -> bool:

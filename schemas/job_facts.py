@@ -10,7 +10,7 @@ from enum import StrEnum
 import msgspec
 
 from codeconvoy.schemas.answers import Answer
-from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import MergeTry
@@ -162,6 +162,8 @@ class CallEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     call_id: str
     spent: Amounts
     """An attempt whose outcome is not known counts in full."""
+    assumed: tuple[Assumed, ...] = ()
+    """The parts of the money that rest on an assumption."""
 
 
 class JobFinished(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobFinished"):

@@ -126,7 +126,7 @@ def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:
     if isinstance(fact, CallBegun):
         step.change(ledger=budget.began(ledger, fact.call_id, fact.worst, timestamp))
     else:
-        step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent))
+        step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent, fact.assumed))
 
 
 # Answers ------------------------------------------------------------------------------------------

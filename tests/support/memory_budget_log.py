@@ -27,7 +27,7 @@ class Log:
         if isinstance(fact, CallBegun):
             ledger = budget.began(ledger, fact.call_id, fact.worst, int(1000 * clock()))
         else:
-            ledger = budget.ended(ledger, fact.call_id, fact.spent)
+            ledger = budget.ended(ledger, fact.call_id, fact.spent, fact.assumed)
         self.ledgers[job_id] = ledger
 
     async def ledger(self, job_id: str) -> Ledger:

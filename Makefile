@@ -6,41 +6,49 @@ BIN := $(VENV)/bin
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Containers often set it. Each of a fleet's processes would then compile every module when it starts.
 unexport PYTHONDONTWRITEBYTECODE
+TOOLS := $(CURDIR)/build/tools
+export PATH := $(PATH):$(TOOLS)
+INSTALL := PYTHON="$(PYTHON)" TOOLS="$(TOOLS)" deploy/install-programs.sh
+TEST_PROGRAMS := bwrap git-lfs javac jq kcat mvn npm openssl prometheus redis-server ssh-keygen
+KAFKA_LOCK := orchestrator/local/kafka.lock
 PACKAGES := schemas workers orchestrator
 COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no-emit-find-links \
-	--strip-extras --allow-unsafe
+	--strip-extras --allow-unsafe $(if $(UPGRADE),--upgrade)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test agents soak bench picture check lock clean
+.PHONY: help setup programs demo test agents soak bench picture check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
 	@echo
 	@awk -F ':.*## ' '/^[a-z]+:.*## /{printf "  make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@echo
-	@echo "Needs Python 3.11+ (with venv), make and git; test needs more programs, and names them."
+	@echo "Needs Python 3.11+ and make. Other programs are installed if they are missing: as root, or after asking."
 
 setup: $(VENV)/.dev ## make .venv with everything, for work on the project
 
 demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKER=auto|embedded|kafka)
+	@$(INSTALL) bwrap || echo "The demo goes on without running its tests."
 	$(BIN)/python -m codeconvoy.orchestrator.demo --broker $(BROKER)
 
-test: check ## run all checks and all suites, on a real Kafka and a real Redis
-	@for tool in java mvn jq kcat prometheus npm; do command -v $$tool >/dev/null || { \
-		echo "$$tool is missing. apt-get install default-jdk-headless maven jq kcat prometheus npm" >&2; exit 1; }; done
+programs: ## install the programs that the tests need
+	@$(INSTALL) $(TEST_PROGRAMS)
+
+test: programs check ## run all checks and all suites, on a real Kafka and a real Redis
+	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
 	$(BIN)/python -m tests.run
 
-agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Copilot, Aider) once: installs 1.5 GB
+agents: programs $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Copilot, Aider) once: installs 1.5 GB
 	$(BIN)/pytest tests/agents
 
-soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3)
+soak: programs $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3)
 	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS))
 
-bench: $(VENV)/.dev ## measure how fast it is, each figure beside its limit (FIGURES="W1a W2" for some)
+bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its limit (FIGURES="W1a W2" for some)
 	@mkdir -p build
 	$(BIN)/python -m tests.bench $(FIGURES) --lines build/bench.jsonl
 
-picture: $(VENV)/.dev ## record the picture of the README: a fleet with Claude Code and Codex
+picture: programs $(VENV)/.dev ## record the picture of the README: a fleet with Claude Code and Codex
 	$(BIN)/python -m tests.picture
 
 check: $(VENV)/.dev .typeroot/codeconvoy ## run ruff, mypy and import-linter
@@ -49,12 +57,15 @@ check: $(VENV)/.dev .typeroot/codeconvoy ## run ruff, mypy and import-linter
 	$(BIN)/mypy $(PACKAGES:%=-p codeconvoy.%)
 	$(BIN)/lint-imports
 
-lock: $(VENV)/.dev ## write the lock files anew from pyproject.toml
+lock: $(VENV)/.dev ## bring the lock files in line with pyproject.toml and the pom (UPGRADE=1: newest versions)
+	@$(INSTALL) mvn
 	@mkdir -p build
 	$(BIN)/python -c 'import tomllib; groups = tomllib.load(open("pyproject.toml", "rb"))["dependency-groups"]; \
 		print(*groups["dev"], sep="\n")' > build/dev.in
-	$(COMPILE) --upgrade --extra embedded --extra otel --extra registry --all-build-deps -o requirements.lock pyproject.toml
-	$(COMPILE) --upgrade -o requirements-dev.lock requirements.lock build/dev.in
+	$(COMPILE) --extra otel --extra registry --all-build-deps -o requirements.lock pyproject.toml
+	$(COMPILE) -o requirements-dev.lock requirements.lock build/dev.in
+	deploy/kafka/lock.sh > build/kafka.lock
+	mv build/kafka.lock $(KAFKA_LOCK)
 
 clean: ## remove what these targets made
 	rm -rf $(VENV) .typeroot build .convoy *.egg-info .mypy_cache .pytest_cache .ruff_cache .hypothesis \
@@ -62,13 +73,9 @@ clean: ## remove what these targets made
 	find $(PACKAGES) tests -name __pycache__ -type d -prune -exec rm -rf {} +
 
 $(VENV)/bin/python:
-	@command -v git >/dev/null || { echo "git is missing. apt-get install git" >&2; exit 1; }
-	@command -v $(PYTHON) >/dev/null || { \
-		echo "$(PYTHON) is missing. Install Python 3.11 or later, or say make PYTHON=…" >&2; exit 1; }
+	@$(INSTALL) git venv
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 		echo "$$($(PYTHON) --version) is too old. Install Python 3.11+, or say make PYTHON=python3.11" >&2; exit 1; }
-	@$(PYTHON) -c 'import venv, ensurepip' 2>/dev/null || { \
-		echo "$(PYTHON) can't make virtual environments. apt-get install python3-venv" >&2; exit 1; }
 	$(PYTHON) -m venv $(VENV)
 
 # The stamps: what was installed from which lock file.

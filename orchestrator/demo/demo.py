@@ -44,6 +44,7 @@ from codeconvoy.orchestrator.local.local_fleet import (
     fleet_services,
     only_here,
     settings_at,
+    wait_for_leaders,
 )
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
@@ -58,7 +59,7 @@ HERE = Path(__file__).resolve().parent
 """In a checkout of the project."""
 PREFIX = "convoy-demo"
 """Topics of its own: on a Kafka that others use, too, the demo touches nobody's work."""
-UP_SECONDS = 90.0
+UP_SECONDS = 240.0
 """What the processes may take to be up."""
 LINE_SECONDS = 5.0
 """Between two lines of progress where there is no terminal."""
@@ -67,8 +68,7 @@ LEAST_FILES, LEAST_CONFLICTS, LEAST_REWORKS = 5, 10, 1
 With fewer, the demo has shown nothing."""
 NO_KAFKA = (
     "a real Kafka. The demo used a mock broker, which forgets everything when it stops. With a real one, "
-    "you can kill any process of a fleet, and no work is lost. Run `apt-get install default-jdk-headless "
-    "maven`, or start Docker"
+    "you can kill any process of a fleet, and no work is lost. The first lines above have the reason"
 )
 
 
@@ -124,6 +124,7 @@ async def _run(
     with on_signals(end, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         async with connect(settings_at(settings, connection), os.environ) as fleet:
             await fleet.prepare()
+            await wait_for_leaders(fleet)
             keeping = asyncio.create_task(supervisor.run(stop, hurry))
             working = asyncio.create_task(_work(fleet, supervisor.children, looked, console))
             stopping = asyncio.create_task(stop.wait())

@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.fleet.connection import (
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import DATA_NAME, Settings
 from codeconvoy.orchestrator.local.service_choice import Force, ServicePaths, choose_broker, choose_redis
-from codeconvoy.orchestrator.local.services import KAFKA_POM, end_services_left_over
+from codeconvoy.orchestrator.local.services import LocalRedis, end_services_left_over
 from codeconvoy.orchestrator.local.supervisor import Service
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import BadInput
@@ -36,7 +36,7 @@ from codeconvoy.workers.roles.start_check import check_models
 
 EMBEDDED_PARTITIONS = 4
 """What librdkafka's mock cluster gives every topic."""
-COMPOSE = KAFKA_POM.parent.parent / "compose.yaml"
+COMPOSE = Path(__file__).resolve().parents[2] / "deploy" / "compose.yaml"
 """In a checkout; an installed wheel has none."""
 PLACES = (Path(), Path("fleet"))
 """Where under the directory that it has to itself a fleet is: `convoy up`, the demo."""
@@ -126,6 +126,12 @@ def child_environment(settings: Settings, connection: Connection) -> Mapping[str
     }
 
 
+def service_paths(settings: Settings) -> ServicePaths:
+    """The directories and files of this fleet's broker and Redis."""
+    compose = COMPOSE if COMPOSE.is_file() else None
+    return ServicePaths(settings.data.resolve(), settings.cache.resolve(), compose)
+
+
 def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack) -> Connection:
     """Broker and Redis; both are stopped, Redis first, when the stack unwinds.
 
@@ -138,7 +144,7 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     Raises:
         Unavailable: one does not answer, did not start, or there is none.
     """
-    places = ServicePaths(settings.data.resolve(), settings.cache, COMPOSE if COMPOSE.is_file() else None)
+    places = service_paths(settings)
     client = kafka_settings(settings, settings.kafka)
     chosen = choose_broker(settings.kafka, places, force, client)
     stack.callback(chosen.stop)
@@ -147,6 +153,8 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     # What a Redis holds belongs to one broker's log, and the embedded one's is new each time.
     redis = choose_redis(settings.redis, places, "embedded" if chosen.embedded else force)
     stack.callback(redis.stop)
+    if isinstance(redis.service, LocalRedis) and not chosen.embedded:
+        stack.callback(redis.service.save_prompts)
     say(redact(redis.sentence))
     connection = Connection(
         kafka=chosen.bootstrap,

@@ -7,7 +7,8 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.local.services import LocalRedis, embedded_redis_binary
+from codeconvoy.orchestrator.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.local.services import LocalRedis
 from codeconvoy.workers.projection.change_feed import MAX_FIELDS, ChangeFeed, ChangeWaiters
 from tests.contract.worlds import run
 

@@ -14,7 +14,8 @@ from redis import Redis
 
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis, unavailable
 from codeconvoy.orchestrator.local.daemons import Daemon, free_ports
-from codeconvoy.orchestrator.local.services import embedded_redis_binary, redis_answers
+from codeconvoy.orchestrator.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.local.services import redis_answers
 from codeconvoy.orchestrator.operations.findings import Grade
 from codeconvoy.orchestrator.operations.redis_health import look_at_redis
 from codeconvoy.schemas.errors import BadInput, Unavailable

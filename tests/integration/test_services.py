@@ -7,22 +7,20 @@ from pathlib import Path
 
 import psutil
 import pytest
+from redis import Redis
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.local.jars import kafka_jars
 from codeconvoy.orchestrator.local.local_fleet import only_here
+from codeconvoy.orchestrator.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.local.service_choice import ServicePaths, choose_broker, choose_redis
-from codeconvoy.orchestrator.local.services import (
-    LocalKafka,
-    LocalRedis,
-    kafka_answers,
-    kafka_jars,
-    redis_answers,
-)
+from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis, kafka_answers, redis_answers
 from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.protocol import Committed, Outgoing, TopicPartition
+from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from tests.contract.worlds import read_all
 from tests.support.fleets import until
 from tests.support.group_members import Listener, joined, values
@@ -235,3 +233,21 @@ def test_no_broker_is_said_with_the_reason() -> None:
         await bus.close()
 
     asyncio.run(test())
+
+
+def test_the_bundled_redis_keeps_prompts_and_nothing_else(tmp_path):
+    (tmp_path / "dump.rdb").write_bytes(b"REDIS9999")  # as from a later version
+    server = LocalRedis(embedded_redis_binary(), tmp_path)
+    server.start()
+    try:
+        client = Redis.from_url(server.url)
+        prompt = RedisPrompts(client, "p", KEEP)._key("text", "w", "1")
+        client.set(prompt, "asked", ex=3_600)
+        client.set("{p:jobs.7:0}", "state")
+        server.save_prompts()
+        server.stop()
+        server.start()
+        client = Redis.from_url(server.url)
+        assert client.keys() == [prompt.encode()] and client.ttl(prompt) > 0
+    finally:
+        server.stop()

@@ -19,7 +19,9 @@ from types import MappingProxyType
 import psutil
 
 from codeconvoy.orchestrator.jobs.submit import write_submission
-from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis, embedded_redis_binary, kafka_jars
+from codeconvoy.orchestrator.local.jars import kafka_jars
+from codeconvoy.orchestrator.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.topics import Topics, file_key, partition_of

@@ -11,7 +11,8 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
 from codeconvoy.orchestrator.local.daemons import free_ports
-from codeconvoy.orchestrator.local.services import LocalKafka, kafka_jars
+from codeconvoy.orchestrator.local.jars import kafka_jars
+from codeconvoy.orchestrator.local.services import LocalKafka
 from tests.support.fleets import until
 from tests.support.services import jar_cache
 

@@ -18,7 +18,8 @@ from confluent_kafka.admin import (  # type: ignore[attr-defined]
     ResourceType,
 )
 
-from codeconvoy.orchestrator.local.services import LocalKafka, kafka_jars
+from codeconvoy.orchestrator.local.jars import kafka_jars
+from codeconvoy.orchestrator.local.services import LocalKafka
 from codeconvoy.orchestrator.operations.rights import Grant
 from tests.support.fleets import until
 from tests.support.services import jar_cache, java_classpath

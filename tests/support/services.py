@@ -12,15 +12,13 @@ from pathlib import Path
 
 import redis
 
+from codeconvoy.orchestrator.local.jars import kafka_jars
+from codeconvoy.orchestrator.local.programs import JAVA_AT_LEAST, embedded_redis_binary, find_java
 from codeconvoy.orchestrator.local.services import (
-    JAVA_AT_LEAST,
     LocalKafka,
     LocalRedis,
     docker_answers,
-    embedded_redis_binary,
-    java_version,
     kafka_answers,
-    kafka_jars,
     redis_answers,
 )
 from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
@@ -45,7 +43,7 @@ def kafka_for_tests(data: Path) -> Iterator[str]:
         if not kafka_answers({"bootstrap.servers": given}, 10.0):
             raise Unavailable("Kafka", f"CONVOY_TEST_KAFKA={given} does not answer", "Start it or unset it")
         yield given
-    elif java_version() >= JAVA_AT_LEAST:
+    elif find_java() is not None:
         local = LocalKafka(kafka_jars(jar_cache()), data)
         local.start()
         try:
@@ -59,9 +57,7 @@ def kafka_for_tests(data: Path) -> Iterator[str]:
         with KafkaContainer().with_kraft() as container:
             yield container.get_bootstrap_server()
     else:
-        remedy = (
-            "Set CONVOY_TEST_KAFKA=host:port, or start Docker, or install Maven and a JDK of that version"
-        )
+        remedy = "Set CONVOY_TEST_KAFKA=host:port, or start Docker, or install a JDK of that version"
         raise Unavailable("Kafka", f"no Java {JAVA_AT_LEAST} or later and no Docker", remedy)
 
 

@@ -11,7 +11,7 @@ from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).resolve().parents[2]
 TOP = ("schemas", "workers", "orchestrator")
-_PINNED = re.compile(r"^([A-Za-z0-9._-]+)==(\S+) \\$", re.M)
+_PINNED = re.compile(r"^([A-Za-z0-9._-]+)==(\S+) (?:; .* )?\\$", re.M)
 
 
 def project() -> dict[str, Any]:
@@ -34,7 +34,7 @@ def test_every_subpackage_is_listed() -> None:
 def test_a_lock_file_holds_every_dependency_with_hashes_and_no_place(name: str) -> None:
     text = (ROOT / name).read_text()
     pinned, about = pins(name), project()["project"]
-    wanted = [*about["dependencies"], *about["optional-dependencies"]["embedded"], "setuptools>=77"]
+    wanted = [*about["dependencies"], "setuptools>=77"]
     if "dev" in name:
         wanted += project()["dependency-groups"]["dev"]
     for requirement in map(Requirement, wanted):

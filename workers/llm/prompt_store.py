@@ -218,6 +218,11 @@ class RedisPrompts(PromptStore):
         return f"{self._base}:{kind}:{workspace}:{name}"
 
 
+def is_prompt_key(key: bytes) -> bool:
+    """Whether a key of Redis belongs to `RedisPrompts`, under any prefix."""
+    return key.startswith(b"{") and key.partition(b":")[2].startswith(b"kept}:")
+
+
 def prompt_of(request: Call, redact: Redact) -> KeptPrompt:
     """The copy of a prompt that is kept."""
     schema = request.json_schema

@@ -1,0 +1,75 @@
+#!/usr/bin/env bash
+# Install those of the named programs that are missing, for the Makefile: install-programs.sh git bwrap …
+# The system's package manager runs only as root, or through sudo after the user has agreed.
+set -euo pipefail
+
+# The package for apt-get, dnf and pacman, if it is not named like its program.
+declare -A PACKAGES=(
+    [bwrap]="bubblewrap bubblewrap bubblewrap"
+    [javac]="default-jdk-headless java-latest-openjdk-devel jdk-openjdk"
+    [mvn]="maven maven maven"
+    [redis-server]="redis-server redis valkey"
+    [ssh-keygen]="openssh-client openssh-clients openssh"
+    [venv]="python3-venv python3 python"
+)
+
+has() {
+    case $1 in
+    venv) "${PYTHON:-python3}" -c 'import venv, ensurepip' ;;
+    javac) [[ $(javac -version 2>&1) =~ javac\ ([0-9]+) ]] && ((BASH_REMATCH[1] >= 17)) ;;
+    *) command -v "$1" ;;
+    esac >/dev/null 2>&1
+}
+
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+
+is_root() { [ "$(id -u)" = 0 ]; }
+
+# bubblewrap is one file that needs no privileges, so it can go into TOOLS, which is on the Makefile's PATH.
+unpack_bubblewrap() (
+    [ -n "${TOOLS:-}" ] && mkdir -p "$TOOLS" && cd "$TOOLS" && apt-get download bubblewrap &&
+        dpkg -x bubblewrap_*.deb unpacked && unpacked/usr/bin/bwrap --version &&
+        mv unpacked/usr/bin/bwrap . && rm -r unpacked bubblewrap_*.deb
+) >/dev/null 2>&1
+
+missing=()
+for program; do
+    if has "$program"; then
+        continue
+    elif [ "$program" = bwrap ] && ! is_root && unpack_bubblewrap; then
+        echo "Unpacked bubblewrap into $TOOLS"
+    else
+        missing+=("$program")
+    fi
+done
+((${#missing[@]})) || exit 0
+
+if has apt-get; then
+    column=0 install="apt-get update -q; apt-get install -y -q --no-install-recommends"
+elif has dnf; then
+    column=1 install="dnf install -y"
+elif has pacman; then
+    column=2 install="pacman -S --needed --noconfirm"
+else
+    fail "Missing: ${missing[*]}. Install them with your package manager, and run make again."
+fi
+for program in "${missing[@]}"; do
+    read -ra names <<<"${PACKAGES[$program]:-}"
+    install+=" ${names[column]:-$program}"
+done
+
+echo "Missing: ${missing[*]}."
+if is_root; then
+    DEBIAN_FRONTEND=noninteractive sh -c "$install"
+elif [ -t 0 ] && has sudo && read -rp "Run sudo sh -c '$install'? [y/N] " answer && [[ $answer = [yY]* ]]; then
+    sudo sh -c "$install"
+else
+    fail "Nothing was installed. Run this as root, then make again: $install"
+fi
+
+for program in "${missing[@]}"; do
+    has "$program" || fail "$program is still missing, or too old. CONTRIBUTING.md lists the versions."
+done

@@ -1,6 +1,14 @@
-"""Shortens the output of commands without cutting a line in two."""
+"""Makes excerpts of the output of commands."""
 
+import re
 from typing import AnyStr
+
+_CONTROL_SEQUENCE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
+
+
+def without_colours(text: str) -> str:
+    """Remove the sequences that set a terminal's colours or move its cursor."""
+    return _CONTROL_SEQUENCE.sub("", text)
 
 
 def last_lines(text: AnyStr, limit: int) -> AnyStr:

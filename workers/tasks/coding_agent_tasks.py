@@ -19,6 +19,7 @@ from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.projection.protocol import Records
 from codeconvoy.workers.projection.task_records import latest_draft, task_ids
+from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
@@ -26,6 +27,8 @@ from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
 from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.preflight import check_directory
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS, Executor
@@ -78,7 +81,8 @@ class CodingAgentTasks(Executor):
         former = await self._former(task)
         try:
             await self._tools.activities.write(task.task_id, Activity())
-            return await self._work(task, former, ends)
+            async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:
+                return await self._work(task, former, ends, log)
         finally:
             await self._tools.activities.clear(task.task_id)
 
@@ -91,11 +95,11 @@ class CodingAgentTasks(Executor):
             await self._tools.activities.wait_until_ended(earlier)
         return await latest_draft(self._records, task)
 
-    async def _work(self, task: Task, former: StoredResult | None, ends: float) -> Proposed:
+    async def _work(self, task: Task, former: StoredResult | None, ends: float, log: CommandLog) -> Proposed:
         """Continue a draft. A program that can't resolve its conflicts, such as a formatter, starts over."""
         async with AsyncExitStack() as stack:
             sandbox = await stack.enter_async_context(await self._sandbox(task))
-            work = await self._begin(task, sandbox, former, stack)
+            work = await self._begin(task, sandbox, former, stack, log)
             try:
                 return await run_and_keep(work, former, ends)
             except AgentError as error:
@@ -104,7 +108,7 @@ class CodingAgentTasks(Executor):
                 logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
         async with AsyncExitStack() as stack:
             sandbox = await stack.enter_async_context(await self._sandbox(task))
-            work = await self._begin(task, sandbox, None, stack)
+            work = await self._begin(task, sandbox, None, stack, log)
             work.keeps_failure = False
             return await run_and_keep(work, None, ends)
 
@@ -122,7 +126,12 @@ class CodingAgentTasks(Executor):
         return await open_sandbox(limits, unsandboxed=self._unsandboxed)
 
     async def _begin(
-        self, task: Task, sandbox: Sandbox, former: StoredResult | None, stack: AsyncExitStack
+        self,
+        task: Task,
+        sandbox: Sandbox,
+        former: StoredResult | None,
+        stack: AsyncExitStack,
+        log: CommandLog,
     ) -> AgentWork:
         """Make the checkout, with what the agent has left, and the way to the model."""
         workspaces = self._tools.workspaces
@@ -133,17 +142,18 @@ class CodingAgentTasks(Executor):
             checkout = await self._checkouts.open(task.workspace, sandbox.checkout, begun.snapshot)
         else:
             checkout, conflicts = await self._checkouts.reopen(sandbox.checkout, former, begun.snapshot)
+        check_directory(checkout.tree, task.directory)
         view = await workspaces.view(task.workspace)
         prepare = task.work.prepare if isinstance(task.work, EditWork) else ""
         check = AgentCheck(
             view.base.check if view else "",
             task.deadline_seconds / CHECK_SHARE,
-            SnapshotCommands(self._preparations, self._unsandboxed),
+            SnapshotCommands(self._preparations, self._unsandboxed, directory=task.directory, log=log),
             prepare,
         )
         prepared = None
         if prepare:
-            prepared = await self._preparations.get(prepare, checkout.tree)
+            prepared = await check.commands.prepare(prepare, checkout.tree)
             await asyncio.to_thread(prepared.write_files, checkout.path)
         origin = Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget)
         scratch = await asyncio.to_thread(ScratchDirectory)

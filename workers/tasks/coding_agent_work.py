@@ -235,6 +235,7 @@ class AgentWork:
             (program.path, *start.argv[1:]),
             {"PATH": program.search_path, **self.variables, **start.environment},
             read_only=(*program.read_only, *self.checkout.tree.shared),
+            directory=self.task.directory,
             layers=self.prepared.layers if self.prepared is not None else None,
         )
         turn = AgentTurn(

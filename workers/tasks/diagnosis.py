@@ -8,9 +8,10 @@ only select a remedy.
 import re
 from dataclasses import dataclass
 
+from codeconvoy.schemas.excerpts import without_colours
+
 MAX_CAUSE_CHARS = 300
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127
-_COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
 
 _PROGRAM = "Install it with `prepare`, or put its folder on the worker's PATH and in CONVOY_SANDBOX_PATHS"
 _PACKAGE = "Install it with `prepare`: files that git ignores, such as .venv, are not in a checkout"
@@ -70,7 +71,7 @@ class Diagnosis:
 
 def diagnose_check(command: str, exit_code: int, output: str) -> Diagnosis:
     """Explain a failed check, and decide whether it has started at all."""
-    output = _COLOUR.sub("", output).strip()
+    output = without_colours(output).strip()
     if found := _search(_CANNOT_START, command, output):
         return Diagnosis(*found, has_started=False)
     remedy = {_NOT_EXECUTABLE: _EXECUTABLE, _NOT_FOUND: _PROGRAM}.get(exit_code)

@@ -1,13 +1,23 @@
 """Tries a job's `prepare` and check on the files that the job begins with."""
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.tasks.diagnosis import diagnose_check, remedy_for_prepare
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
+
+
+def check_directory(tree: SnapshotTree, directory: str) -> None:
+    """Check that a snapshot has the folder in which a job's commands start.
+
+    Raises:
+        BadInput: it has not.
+    """
+    if directory and not any(path.startswith(f"{directory}/") for path in tree.files):
+        raise BadInput("directory", f"there is no folder {directory!r}", "Name a folder with committed files")
 
 
 async def run_preflight(
@@ -17,13 +27,16 @@ async def run_preflight(
 
     Raises:
         AgentError: `prepare` could not run now, and may be retried.
+        BadInput: the folder in which they start does not exist.
     """
+    check_directory(tree, commands.directory)
+    missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
     try:
         outcome = await commands.run(check or "true", tree, seconds, prepare=prepare, tests=False)
     except AgentError as error:
         if error.retryable:
             raise
-        remedy = remedy_for_prepare(prepare, error.reason)
+        remedy = missing + remedy_for_prepare(prepare, error.reason)
         reason = f"prepare failed: {error.reason}"
         return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
     output, code = output_of(outcome), outcome.exit_code
@@ -36,7 +49,7 @@ async def run_preflight(
         reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
     else:
         found = diagnose_check(check, code, output)
-        executed, remedy = found.has_started or outcome.tests_passed > 0, found.remedy
+        executed, remedy = found.has_started or outcome.tests_passed > 0, missing + found.remedy
         what = "fails before any change" if executed else "can't start"
         reason = f"the check {what} (exit status {code}): {found.cause}"
     return Checked(

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 
@@ -23,6 +24,11 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 def first_message(task: Task, instructions: str) -> str:
     """The task, as the agent is given it."""
     parts = [instructions, task.goal, _scope(task)]
+    if task.directory:
+        parts.append(
+            f"You start in the folder {task.directory} of the repository, where the task was given. "
+            "Lists of files in these messages name them from the top of the repository."
+        )
     parts.append(
         "You work in a copy of the project. Others work on it at the same time, and your edits are merged "
         "with theirs when you have ended. So edit the files in place, change nothing that the task doesn't "
@@ -151,7 +157,7 @@ def no_change_message() -> str:
 
 def check_message(command: str, output: str) -> str:
     """A check that fails, and did not fail without the agent's edits."""
-    output = output[-MAX_OUTPUT_CHARS:]
+    output = last_lines(output, MAX_OUTPUT_CHARS)
     return f"With your changes this check fails, and without them it passes: {command}\n\n{output}"
 
 

@@ -17,6 +17,7 @@ from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.session import Session
 from tests.support.checkout_world import CheckoutWorld
+from tests.support.git_repos import git
 
 MIB = 1024**2
 LIMITS = Limits(wall_seconds=120, disk_bytes=64 * MIB, files=3_000)
@@ -300,3 +301,24 @@ def test_processor_time_tells_work_from_waiting(world: CheckoutWorld) -> None:
                 assert not session.timed_out
 
     asyncio.run(check())
+
+
+def test_an_updated_checkout_is_writable_and_its_history_is_only_readable(tmp_path: Path) -> None:
+    async def check() -> None:
+        async with agent(world) as one:
+            world.world.edit({"a.py": b"theirs\n", "new/x": b"x\n"})
+            await one.checkout.move_to(1)
+            await one.run(
+                "set -e; echo mine >> a.py; chmod +x new/x; git describe --abbrev=0 > new/version; "
+                "git commit -qam Mine; ! touch $(cat .git/objects/info/alternates)/pack/x 2>/dev/null"
+            )
+            made = {edit.path: edit.content for edit in (await one.checkout.collect()).edits}
+            assert made == {"a.py": b"theirs\nmine\n", "new/x": b"x\n", "new/version": b"v1\n"}
+
+    world = CheckoutWorld(tmp_path, FILES)
+    git(tmp_path / "repo", "tag", "-am", "Release", "v1")
+    umask = os.umask(0o077)
+    try:
+        asyncio.run(check())
+    finally:
+        os.umask(umask)

@@ -7,17 +7,21 @@ from pathlib import Path
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected, Moved
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.git.file_reader import FileReader
-from tests.support.git_repos import repository
+from tests.support.git_repos import git, repository
 from tests.support.git_world import GitWorld
 
 
 class CheckoutWorld:
     """Everything is below one directory that exists."""
 
-    def __init__(self, root: Path, files: Mapping[str, bytes]) -> None:
-        self.root, self.world = root, GitWorld(repository(root / "repo", files))
+    def __init__(
+        self, root: Path, files: Mapping[str, bytes] | Path, ref: str = "main", hosts: tuple[str, ...] = ()
+    ) -> None:
+        """Begin with a new repository of these files, or with an existing one."""
+        repo = files if isinstance(files, Path) else repository(root / "repo", files)
+        self.root, self.world = root, GitWorld(repo, ref)
         self.world.open("**")
-        self.checkouts = Checkouts(FileReader(self.world.log, self.world.cache))
+        self.checkouts = Checkouts(FileReader(self.world.log, self.world.cache, hosts))
 
     def open(self, name: str = "checkout") -> Checkout:
         """A checkout of the newest snapshot, in a new directory."""
@@ -42,3 +46,10 @@ def edits(checkout: Checkout) -> dict[str, bytes | None]:
 
 def move(checkout: Checkout, number: int, *, with_markers: bool = False) -> Moved:
     return asyncio.run(checkout.move_to(number, with_markers=with_markers))
+
+
+def shell(directory: Path, script: str) -> str:
+    """Run a script apart from the machine's git settings. Returns what it prints."""
+    return git(
+        directory, "-c", "protocol.file.allow=always", "-c", f"alias.script=!set -e; {script}", "script"
+    )

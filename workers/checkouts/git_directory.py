@@ -23,6 +23,9 @@ from codeconvoy.workers.sandbox.directory import Directory
 
 _MAX_INDEX_BYTES = 64 * 1024**2
 _COMMIT = re.compile("[0-9a-f]{40}")
+_MAX_NAME_BYTES = 4096
+_COMPRESSED = b"DIRC\0\0\0\4"
+"""Begins an index in which each name is stored as a difference from the one before."""
 _EXTENDED = 0x40
 """Of an entry's flags in the index: there are two more bytes of them."""
 _CONFIG = """[core]
@@ -183,17 +186,26 @@ class IndexChanges:
 def read_index(directory: Directory, path: str) -> Mapping[str, bytes] | None:
     """The files in git's index, with the ids of their blobs; None: it can't be read."""
     index = directory.read(path, _MAX_INDEX_BYTES) or b""
-    if index[:8] not in (b"DIRC\0\0\0\2", b"DIRC\0\0\0\3"):
+    if index[:8] not in (b"DIRC\0\0\0\2", b"DIRC\0\0\0\3", _COMPRESSED):
         return None
-    blobs, at = dict[str, bytes](), 12
+    blobs, at, name, is_compressed = dict[str, bytes](), 12, b"", index.startswith(_COMPRESSED)
     for _ in range(int.from_bytes(index[8:12])):
-        name = at + (64 if index[at + 60 : at + 61] and index[at + 60] & _EXTENDED else 62)
-        end = index.find(b"\0", name)
-        if end < 0:
+        start = at + (64 if index[at + 60 : at + 61] and index[at + 60] & _EXTENDED else 62)
+        dropped, start = _read_varint(index, start) if is_compressed else (len(name), start)
+        end = index.find(b"\0", start)
+        name = name[: len(name) - dropped] + index[start:end]
+        # A split index has entries without names, and lacks others.
+        if end < 0 or not 0 < len(name) <= _MAX_NAME_BYTES:
             return None
-        blobs[os.fsdecode(index[name:end])] = index[at + 40 : at + 60]
-        at += (end - at + 8) & ~7
+        blobs[os.fsdecode(name)] = index[at + 40 : at + 60]
+        at = end + 1 if is_compressed else at + ((end - at + 8) & ~7)
     return blobs
+
+
+def _read_varint(index: bytes, at: int) -> tuple[int, int]:
+    """Return a number of one or two bytes in git's encoding, and the offset after it."""
+    first, second = index[at : at + 2].ljust(2, b"\0")
+    return (first, at + 1) if first < 0x80 else ((first - 0x7F) << 7 | second, at + 2)
 
 
 def index_of(files: Mapping[str, Entry], known: Mapping[str, os.stat_result]) -> bytes:

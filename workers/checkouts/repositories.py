@@ -16,7 +16,7 @@ from codeconvoy.workers.checkouts.names import can_write
 from codeconvoy.workers.checkouts.object_store import History, ObjectStore
 from codeconvoy.workers.checkouts.submodules import FILE_NAME, Declared, open_submodule, read_declared
 from codeconvoy.workers.git.contents import read_blob
-from codeconvoy.workers.git.history import common_directory, find_history, keep_history
+from codeconvoy.workers.git.history import find_history, keep_history
 from codeconvoy.workers.git.incoming import Differences, contains, incoming
 from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trees import Files, files_of
@@ -124,15 +124,19 @@ class Repositories:
     def copy_lfs(
         self, pointers: Mapping[str, Pointer], submodules: Mapping[str, Submodule]
     ) -> dict[str, str]:
-        """Copy the contents of LFS files, small ones first. Returns the other paths, with the reason."""
+        """Copy the contents of LFS files. Returns the paths that stay pointers, with the reason."""
+        owners = {"": (self.source, self.store)}
+        owners |= {f"{path}/": (one.source, one.history.store) for path, one in submodules.items()}
+        grouped: dict[str, dict[str, Pointer]] = {}
+        for path, pointer in pointers.items():
+            grouped.setdefault(max(filter(path.startswith, owners), key=len), {})[path] = pointer
         missing: dict[str, str] = {}
-        for path, pointer in sorted(pointers.items(), key=lambda item: item[1]):
-            source, store = self.source, self.store
-            for folder, submodule in submodules.items():
-                if path.startswith(f"{folder}/"):
-                    source, store = submodule.source, submodule.history.store
-            if reason := self.lfs.copy(pointer, _lfs_directory(source.repo), store.directory):
-                missing[path] = f"it is a pointer: {reason}"
+        for folder, own in sorted(grouped.items()):
+            source, store = owners[folder]
+            reasons = self.lfs.copy(own.values(), source, store.directory)
+            missing |= {
+                path: f"it is a pointer: {reasons[one]}" for path, one in own.items() if one in reasons
+            }
         return missing
 
     def _add(self, commit: str) -> bool:
@@ -187,8 +191,3 @@ def _branch_of(repo: pygit2.Repository, ref: str) -> str:
     name = f"refs/heads/{ref.removeprefix('refs/heads/')}"
     is_branch = is_normal(name) and pygit2.reference_is_valid_name(name) and name in repo.references
     return name if is_branch else "refs/heads/main"
-
-
-def _lfs_directory(repo: pygit2.Repository) -> Path:
-    *_, storage = "lfs", *repo.config.get_multivar("lfs.storage")
-    return common_directory(repo) / (storage or "lfs")

@@ -7,7 +7,9 @@ import posixpath
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
+from urllib.parse import unquote
 
 import pygit2
 
@@ -33,6 +35,7 @@ class Declared:
     url: str = ""
 
 
+@lru_cache(maxsize=32)
 def read_declared(gitmodules: bytes) -> Mapping[str, Declared]:
     """Return the submodules that a `.gitmodules` declares, by path; none if git can't read it."""
     try:
@@ -74,7 +77,8 @@ def open_submodule(
 def host_of(url: str) -> str:
     """Return the host of a URL in lower case; empty for a path or an unusual URL."""
     found = _URL.match(url)
-    return found["host"].lower() if found else ""
+    # git takes text in brackets for the host, wherever that is, and also if it is percent-encoded.
+    return found["host"].lower() if found and "[" not in unquote(url) else ""
 
 
 def resolve_url(url: str, parent: str) -> str:

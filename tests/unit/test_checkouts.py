@@ -316,3 +316,16 @@ def test_edits_that_are_too_large_are_not_overwritten(place: CheckoutWorld) -> N
     assert move(checkout, 2).conflicts == dict.fromkeys(("run.sh", "new.py"), TOO_LARGE)
     assert checkout.snapshot == 1
     assert {path: (checkout.path / path).read_bytes() for path in large} == large
+
+
+def test_lines_that_are_appended_to_an_updated_file_are_no_conflict(place: CheckoutWorld) -> None:
+    checkout = place.open()
+    shorter = FILES["a.py"].removesuffix(b"line 8\n")
+    place.world.edit({"pkg/b.py": b"b = 1\ntheirs = 1\n", "a.py": shorter})
+    move(checkout, 1)
+    with (checkout.path / "pkg/b.py").open("ab") as file:
+        file.write(b"mine = 1\n")
+    (checkout.path / "a.py").write_bytes(shorter + b"line 8, edited from memory\n")
+    assert edits(checkout)["pkg/b.py"] == b"b = 1\ntheirs = 1\nmine = 1\n"
+    assert checkout.known_files()["pkg/b.py"] == b"b = 1\nmine = 1\n"
+    assert b"<<<<<<<" in (edits(checkout)["a.py"] or b"")

@@ -128,6 +128,8 @@ class Replaced(NamedTuple):
         others = snapshot if self.merged is None else self.merged
         if mine == self.known:  # git merges no binary files, not even these
             return MergeResult(others)
+        if self._extends(others, mine):  # git would call lines next to the others' a conflict
+            return MergeResult(mine)
         merged = merge_files(self.known, others, mine, path)
         if not merged.refusal:
             return merged
@@ -139,9 +141,15 @@ class Replaced(NamedTuple):
         A tool that edits the newer file, such as a formatter, shows it nothing of the others' edits.
         """
         others = snapshot if self.merged is None else self.merged
+        if self._extends(others, mine):
+            return self.known + mine.removeprefix(others)
         is_newer = merge_files(self.known, others, mine, "").content == mine
         known = merge_files(others, self.known, mine, "")
         return known.content if is_newer and not known.refusal else mine
+
+    def _extends(self, others: bytes, mine: bytes) -> bool:
+        """Whether the program has appended lines to the newer file, as `>>` does without reading it."""
+        return others.endswith(b"\n") and mine.startswith(others) and not self.known.startswith(others)
 
 
 def has_conflict(content: bytes) -> bool:

@@ -48,6 +48,21 @@ class Exhausted(Unavailable):
         super().__init__("worker's machine", reason, "Free some; the task is tried again")
 
 
+class AccessDenied(Unavailable):
+    """A git remote does not accept the worker's credentials."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__("git remote", reason, "Check git's credentials for it")
+
+
+class CheckedOut(Unavailable):
+    """A branch can't be moved while a work tree is on it. Publishing is retried."""
+
+    def __init__(self, branch: str, place: str) -> None:
+        reason = f"{branch!r} is checked out in {place}"
+        super().__init__("publishing", reason, "Switch to another branch there", retry_within=3.0)
+
+
 class Flaw(StrEnum):
     """Why bytes could not be decoded."""
 

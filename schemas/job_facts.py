@@ -55,6 +55,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     submission: Submission = Submission()
     has_preflight: bool = False
     """The job begins with a preflight. False in records that were written before there was one."""
+    chooses_workspace: bool = False
+    """The git worker chooses the workspace. If false, an empty one is derived from repository and ref."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

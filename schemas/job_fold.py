@@ -247,6 +247,9 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
     if answer.refusal is not None and step.job.imported is None:
         field = field_of(step.spec, answer.refusal.field)
         refuse(step, msgspec.structs.replace(answer.refusal, field=field))
+    if (refusal := answer.refusal) is not None and refusal.field == "push":
+        # The answer's own reason is cut, and the remote's last lines often name the rule.
+        answer = msgspec.structs.replace(answer, reason=f"{refusal.reason}. {refusal.remedy}")
     if answer.is_over_budget:
         end_by_budget(step, answer.reason)
     is_conflict = answer.kind is AnswerKind.SENT_BACK and not answer.stale

@@ -28,7 +28,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
     step.change(
         spec=spec, submitted_at=timestamp, has_preflight=fact.has_preflight, deadline=step.no_deadline_yet
     )
-    _import(step, globs_of(spec), named_paths(spec.tasks))
+    _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
 
 
 def globs_of(spec: JobSpec) -> tuple[str, ...]:
@@ -56,7 +56,9 @@ def field_of(spec: JobSpec, field: str) -> str:
     raise AssertionError(f"no task names {path!r}")
 
 
-def _import(step: Step, files: tuple[str, ...], paths: tuple[str, ...]) -> None:
+def _import(
+    step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool = False
+) -> None:
     spec = step.spec
     tests = bool(spec.pipeline.test) or any(task.kind is TaskKind.TEST for task in spec.tasks)
     work = ImportWork(
@@ -68,6 +70,8 @@ def _import(step: Step, files: tuple[str, ...], paths: tuple[str, ...]) -> None:
         exclude=spec.exclude,
         paths=paths,
         test_directory=spec.test_directory if tests else "",
+        chooses_workspace=chooses_workspace,
+        prepare=spec.prepare if chooses_workspace else None,
     )
     ordinal = int(step.job.imported is not None)
     step.send(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), GIT_ROLE, "", work)
@@ -75,6 +79,10 @@ def _import(step: Step, files: tuple[str, ...], paths: tuple[str, ...]) -> None:
 
 def on_imported(step: Step, result: Imported) -> None:
     """Plan, or begin."""
+    if (choice := result.choice) is not None:
+        # The import was answered in the workspace that the job leaves: its change numbers don't count.
+        spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
+        step.change(spec=spec, since=choice.change, change=choice.change)
     if (before := step.job.imported) is not None:
         result = msgspec.structs.replace(
             before,

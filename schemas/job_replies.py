@@ -4,11 +4,14 @@ A submission has one answer, given once the repository has been read: by then it
 begin. A submission that comes again under the same key names the same job and is answered likewise.
 """
 
+import msgspec
+
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.job_facts import JobSubmitted, Submission
-from codeconvoy.schemas.job_spec import complete
+from codeconvoy.schemas.job_spec import JobSpec, complete
 from codeconvoy.schemas.job_state import JobState
 from codeconvoy.schemas.job_step import AnswerSubmission, Step
+from codeconvoy.schemas.tasks import ImportWork
 
 MAX_WAITING = 100
 """Submissions of one job that wait for their answer."""
@@ -30,7 +33,7 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
     """Why the submission is not the one that made the job, nor a repetition of it."""
     if fact.submission == job.submission:
         return None
-    if job.spec is not None and complete(fact.spec) != job.spec:
+    if job.spec is not None and complete(fact.spec) != _as_submitted(job, job.spec):
         reason = f"it was used for job {job.job_id}, with another content"
         return Refusal(field="key", reason=reason, remedy=_NEW_KEY)
     if (refusal := _refusal_for(job, fact.submission)) is not None:
@@ -39,6 +42,14 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
         reason = f"{MAX_WAITING} submissions under it wait for their answer"
         return Refusal(field="key", reason=reason, remedy="Wait for the answer to one of them")
     return None
+
+
+def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:
+    """A job's spec as it was before its workspace was chosen."""
+    for task in (state.task for state in job.tasks.values()):
+        if isinstance(task.work, ImportWork) and task.work.chooses_workspace:
+            return msgspec.structs.replace(spec, workspace=task.workspace, ref=task.work.ref)
+    return spec
 
 
 def _refusal_for(job: JobState, submission: Submission) -> Refusal | None:

@@ -424,6 +424,9 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         branch=opened.branch,
         check=opened.check,
         missing=left - 1,
+        prepare=opened.prepare,
+        directory=opened.directory,
+        follows=opened.follows,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     return after, Verdict(None if base.missing else _answer(after, AnswerKind.LANDED, ""))

@@ -7,6 +7,7 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import MAX_EDITS, MAX_PROPOSAL_BYTES, Edit, Proposed
+from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.workspace import Workspace
 
 
@@ -16,6 +17,8 @@ def check_proposal(proposed: Proposed, workspace: Workspace) -> None:
     Raises:
         BadInput: names the field, the reason and the remedy.
     """
+    if isinstance(proposed.result, Imported) and proposed.result.choice is not None and not proposed.edits:
+        return  # the choice may be another workspace, and this one never be opened
     if workspace.base is None or workspace.base.missing:
         raise BadInput("workspace", f"{workspace.name!a} is not open yet", "Import its repository first")
     if not 0 <= proposed.snapshot <= workspace.changes:

@@ -47,6 +47,12 @@ class WorkspaceOpened(
     files: tuple[Listed, ...]
     part: int = 0
     parts: int = 1
+    prepare: str | None = None
+    """The `prepare` command of the job that opened the workspace. None: it was not recorded."""
+    directory: str = ""
+    """The directory in which that job runs its commands."""
+    follows: str = ""
+    """The workspace that this one replaces, for jobs that name none."""
 
 
 class Edit(_Record, frozen=True, kw_only=True):
@@ -131,6 +137,8 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     seconds: float = 0.0
     message: str = ""
     """The whole commit message, whose title is `summary`. Empty: the message is made of role and summary."""
+    taken_from: str = ""
+    """The ref or result branch whose tip `commit` was."""
 
 
 class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Unmerged"):

@@ -70,6 +70,16 @@ class SkippedFile(_Result, frozen=True, kw_only=True):
     reason: str
 
 
+class WorkspaceChoice(_Result, frozen=True, kw_only=True):
+    """The workspace that the git worker has chosen for a job that names none."""
+
+    workspace: str
+    ref: str
+    """The job's ref, with `HEAD` resolved to its branch."""
+    change: int
+    """The last change of that workspace."""
+
+
 class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Imported"):
     """The repository was read, and the contents of the job's files are on the log."""
 
@@ -79,6 +89,10 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     absent: tuple[str, ...] = ()
     """Paths that the job names and that hold no file yet."""
     skipped: tuple[SkippedFile, ...] = ()
+    start: str = ""
+    """What the job starts from, and why, for its user."""
+    choice: WorkspaceChoice | None = None
+    """None: the job has named its workspace."""
 
 
 class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Published"):
@@ -91,6 +105,8 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     """On top of the base."""
     change: int
     """The last change that is on the branch."""
+    rewritten: int = 0
+    """People have rewritten the branch up to this change, so these may have no commit of their own."""
 
 
 Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published

@@ -78,6 +78,10 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """Exact paths, which may not exist yet."""
     test_directory: str = ""
     """Where the files' tests are written: existing ones are imported as well. Empty: no tests."""
+    chooses_workspace: bool = False
+    """The job names no workspace. The task's own is only the name of the first one."""
+    prepare: str | None = None
+    """The job's `prepare` command, if the workspace is chosen by it."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):

@@ -74,6 +74,12 @@ class Base(_State, frozen=True, kw_only=True):
     check: str
     missing: int
     """Parts of the base tree that are still to come. Nothing lands before."""
+    prepare: str | None = None
+    """The `prepare` command of the job that opened the workspace. None: it was not recorded."""
+    directory: str = ""
+    """The directory in which that job runs its commands."""
+    follows: str = ""
+    """The workspace that this one replaces, for jobs that name none."""
 
 
 NO_FILE = File(entry=None, change=0)

@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.audit.report import Check, Report
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.results import Published
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import changed_since, read_contents
 from codeconvoy.workers.git.incoming import Lineage, contains, walk
@@ -24,13 +25,20 @@ from codeconvoy.workers.tasks.git.workspace_access import files_after
 async def audit_commits(
     report: Report, workspaces: Workspaces, name: str, changes: Sequence[Change], cache: Path
 ) -> None:
-    """Compare what a workspace has published with its changes up to there."""
+    """Compare what a workspace has published with its changes up to there.
+
+    The branch of a workspace that a later one has replaced is its user's to delete or rewrite.
+    """
     view = await workspaces.view(name)
     if view is None or view.published is None or not view.published.change:
         return
     published = view.published
     lineage = Lineage(name, view.base.commit, changes, published)
+    others = [await workspaces.view(other) for other in await workspaces.names()]
+    is_replaced = any(other is not None and other.base.follows == name for other in others)
     try:
+        if is_replaced and not await asyncio.to_thread(_is_on_branch, view.base.repository, published, cache):
+            return
         source = await asyncio.to_thread(open_source, view.base.repository, view.base.commit, cache)
         numbers = await asyncio.to_thread(_commits, report, source, lineage, published.commit)
         tip = await asyncio.to_thread(branch_tip, source, published.branch)
@@ -40,7 +48,10 @@ async def audit_commits(
             )
             report.add(Check.LOST, name, what)
         report.commits += len(numbers)
-        for number in sorted(set(range(1, published.change + 1)) - set(numbers)):
+        for number in sorted(set(range(published.rewritten + 1, published.change + 1)) - set(numbers)):
+            taken = changes[number - 1].commit if number <= len(changes) else ""
+            if taken and contains(source.repo, published.commit, taken):
+                continue  # a person's rewrite of the branch is its own commit
             report.add(Check.LOST, name, f"change {number} has no commit on {published.branch!a}")
         differing = await _differing(workspaces, view, source, changes[: published.change], cache)
     except (BadInput, Unavailable, pygit2.GitError, KeyError, ValueError) as error:
@@ -51,6 +62,16 @@ async def audit_commits(
     for path in differing:
         what = f"{published.commit[:12]} does not hold it as change {published.change} left it"
         report.add(Check.LOST, f"{name}:{path}", what)
+
+
+def _is_on_branch(repository: str, published: Published, cache: Path) -> bool:
+    try:
+        source = open_source(repository, f"refs/heads/{published.branch}", cache)
+    except BadInput as bad:
+        if bad.field != "ref":
+            raise
+        return False
+    return contains(source.repo, source.commit, published.commit)
 
 
 def _commits(report: Report, source: Source, lineage: Lineage, tip: str) -> Sequence[int]:

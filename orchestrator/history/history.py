@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event, EventType
+from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.job_state import JobState, TaskState
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.proposals import Proposed
@@ -28,7 +29,10 @@ _SEE_LOG = "`convoy log FILE` shows what has happened to it"
 
 
 async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tuple[str, str]:
-    """The workspace and path that a user means; without a workspace the only one.
+    """The workspace and path that a user means.
+
+    Without a workspace it is the only one or, if the fleet has chosen them all for one repository, the one
+    that changed the file last.
 
     Raises:
         BadInput: the path can't be one, or there are several workspaces.
@@ -40,10 +44,26 @@ async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tu
     names = ", ".join(known) or "none"
     if workspace is not None:
         raise BadInput("--workspace", f"unknown workspace {workspace!r}", f"There are: {names}")
+    if len(known) > 1 and (latest := await _latest_chosen(workspaces, known, path)):
+        return latest, path
     if len(known) != 1:
         reason = f"there are several: {names}" if known else "no job has been submitted yet"
         raise BadInput("--workspace", reason, "Name one with --workspace" if known else "See `convoy submit`")
     return known[0], path
+
+
+async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str) -> str:
+    """The workspace whose agents changed a file last, or else any file. Empty if the user has to choose."""
+    views = [view for name in names if (view := await workspaces.view(name)) is not None]
+    ranked = []
+    for view in views:
+        stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
+        if not view.name.startswith(stems):
+            return ""
+        own = (change for change in await workspaces.changes(view.name) if not change.commit)
+        ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
+        ranked.append((max(ranks, default=(False, 0)), view.name))
+    return max(ranked)[1] if ranked else ""
 
 
 # Versions -------------------------------------------------------------------------------------------

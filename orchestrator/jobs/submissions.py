@@ -107,7 +107,12 @@ class Submissions(FoldConsumer[int]):
             job_id=job_id,
             timestamp=now,
             source=SUBMISSIONS,
-            payload=JobSubmitted(spec=spec, submission=submission, has_preflight=spec.preflight),
+            payload=JobSubmitted(
+                spec=spec,
+                submission=submission,
+                chooses_workspace=not spec.workspace,
+                has_preflight=spec.preflight,
+            ),
         )
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))

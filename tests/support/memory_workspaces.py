@@ -14,6 +14,7 @@ from codeconvoy.schemas.landing import Verdict, fold
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.workspace import Round, Workspace
 from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.projection.projector import change_of
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Snapshot, WorkspaceView
 
 NAME = "w"
@@ -69,25 +70,8 @@ class MemoryWorkspaces:
         return verdict
 
     def _index(self, record: ProposalRecord, verdict: Verdict, offset: int) -> None:
-        payload = record.payload
-        if verdict.changed and isinstance(payload, Proposed) and verdict.answer is not None:
-            self.landed.append(
-                Change(
-                    number=verdict.answer.change,
-                    offset=offset,
-                    job_id=record.job_id,
-                    task_id=record.task_id,
-                    round=record.round,
-                    role=payload.role,
-                    agent_id=payload.agent_id,
-                    summary=payload.summary,
-                    timestamp=record.timestamp,
-                    snapshot=payload.snapshot,
-                    commit=payload.commit,
-                    merged_by=payload.merge.strategy if payload.merge else None,
-                    files=verdict.changed,
-                )
-            )
+        if (change := change_of(record, verdict, offset)) is not None:
+            self.landed.append(change)
         for path, file in self.workspace.files.items():
             versions = self.held.setdefault(path, [])
             if versions and versions[-1].change == file.change:
@@ -108,6 +92,8 @@ class MemoryWorkspaces:
 
     async def names(self) -> Sequence[str]:
         return (self.workspace.name,) if self.workspace.base else ()
+
+    async def catch_up(self, workspace: str) -> None: ...
 
     async def is_forgotten(self, workspace: str) -> bool:
         return False

@@ -13,7 +13,7 @@ from codeconvoy.schemas.proposals import IN_GIT, MAX_EDITS, MAX_PROPOSAL_BYTES, 
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork
 from codeconvoy.workers.bus.protocol import Outgoing
-from codeconvoy.workers.tasks.git import import_files, workspace_access
+from codeconvoy.workers.tasks.git import enter_workspace, import_files, workspace_access
 from codeconvoy.workers.tasks.git.git_tasks import GitTasks
 from tests.support.git_repos import commit, git, repository, tree_of
 from tests.support.git_world import GitWorld
@@ -103,8 +103,8 @@ def test_all_contents_are_carried_though_the_worker_dies_between_two_parts(
 
 def test_a_workspace_is_opened_as_it_was_begun(repo: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its first worker died between two parts of the tree, and the ref has moved since."""
-    monkeypatch.setattr(import_files, "MAX_PROPOSAL_BYTES", 2 * import_files._LISTED_BYTES)
-    monkeypatch.setattr(import_files, "_OPEN_SECONDS", 0.0)
+    monkeypatch.setattr(enter_workspace, "MAX_PROPOSAL_BYTES", 2 * enter_workspace._LISTED_BYTES)
+    monkeypatch.setattr(enter_workspace, "_OPEN_SECONDS", 0.0)
     first, world = GitWorld(repo), GitWorld(repo)
     first.imported("*.py")
     world.log.add(first.log.records[0])
@@ -184,7 +184,7 @@ def test_what_is_pushed_to_the_branch_is_taken_in_before_publishing(repo: Path, 
     merged = line(3).replace(b"line 9\n", b"nine\n").replace(b"line 15\n", b"fifteen\n")
     assert contents(repo) == {**FILES, "text": merged, "z": b"z\n"}
     assert git(repo, "rev-parse", "out^2") == theirs
-    assert git(repo, "log", "--format=%s", "-1", "--first-parent", "out") == "git: by hand"
+    assert git(repo, "log", "--format=%s", "-1", "--first-parent", "out") == f"Merge commit '{theirs[:12]}'"
 
 
 def world_text(world: GitWorld) -> bytes:
@@ -229,13 +229,13 @@ def test_a_revert_by_people_counts(repo: Path, world: GitWorld) -> None:
     assert world.log.landed[-1].files[0].path == "a.py"
 
 
-def test_a_commit_that_conflicts_with_the_ref_stops_nobody(repo: Path, world: GitWorld) -> None:
+def test_a_commit_that_conflicts_with_the_ref_stops_only_new_jobs(repo: Path, world: GitWorld) -> None:
     world.edit({"text": line(3)})
     theirs = commit(repo, {"text": line(3, b"mine\n")})
     imported = world.open("*.py")
-    assert isinstance(imported, Proposed)
-    assert theirs[:12] in imported.summary
-    assert "text conflicts" in imported.summary
+    assert isinstance(imported, Void)
+    assert theirs[:12] in imported.reason
+    assert "text conflicts" in imported.reason
     world.publish()
     assert contents(repo)["text"] == line(3)
     # It is resolved with git alone.

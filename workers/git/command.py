@@ -1,21 +1,27 @@
 """Runs the `git` command: the only way to a remote repository, and the fast one to many commits.
 
-Only `ls-remote`, `init`, `fetch`, `push` and `fast-import` go through here, always on a bare repository
-of our own, with hooks, file system monitors, prompts, commit-graph upkeep and unusual transports off.
+Commands run on a bare repository of our own, with hooks, file system monitors, prompts, commit-graph upkeep
+and unusual transports off. Only `git config --list`, which starts no program, runs on a user's repository.
 """
 
 import os
 import re
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from codeconvoy.schemas.errors import Exhausted, Unavailable
 
 DEADLINE_SECONDS = 600.0
 _LS_REMOTE_SECONDS = 60.0
 _MAX_OUTPUT = 16 * 1024 * 1024
+_MAX_ERROR_CHARS = 9_000
+_NO_REPOSITORY = Path(os.devnull)
+"""As a git directory, it keeps git from reading the settings of a repository around the working directory."""
+_CONNECTING = ("ls-remote", "fetch", "push")
 _OFF = {
     "core.hooksPath": os.devnull,
     "core.fsmonitor": "false",
@@ -30,6 +36,7 @@ _ELSEWHERE = (
     # They would aim git at another repository than ours.
     "GIT_ALTERNATE_OBJECT_DIRECTORIES",
     "GIT_COMMON_DIR",
+    "GIT_CONFIG",
     "GIT_DIR",
     "GIT_GRAFT_FILE",
     "GIT_INDEX_FILE",
@@ -54,9 +61,11 @@ _FULL = re.compile(r"(?m)^(?!remote:).*(No space left on device|Disk quota excee
 class GitFailed(Exception):
     """The command ended with a status other than 0. `reason` is the end of what it said."""
 
-    def __init__(self, reason: str) -> None:
+    def __init__(self, reason: str, output: str = "") -> None:
         super().__init__(reason)
         self.reason = reason
+        self.output = output or reason
+        """All lines of standard error but git's hints, with those that a remote has sent."""
 
 
 def raise_if_full(complaint: str) -> None:
@@ -76,6 +85,7 @@ def git(
     deadline: float = DEADLINE_SECONDS,
     given: bytes = b"",
     further: Mapping[str, str] | None = None,
+    config: Mapping[str, str] | None = None,
 ) -> str:
     """Run `git` on a bare repository of our own (None: on none) and give its standard output.
 
@@ -85,22 +95,26 @@ def git(
         deadline: seconds until the command and all of its children are killed.
         given: what it reads from its standard input.
         further: variables of its environment, besides this process's own.
+        config: settings for this command, as for `git -c`.
 
     Raises:
         GitFailed: it ended with another status than 0.
         Unavailable: there is no git, the deadline passed, or the disk is full.
     """
-    command = ["git", *(part for key, value in _OFF.items() for part in ("-c", f"{key}={value}"))]
+    settings = {**(config or {}), **_OFF}
+    command = ["git", *(part for key, value in settings.items() for part in ("-c", f"{key}={value}"))]
     if repository is not None:
         command.append(f"--git-dir={repository}")
     environment = {key: value for key, value in os.environ.items() if key not in _ELSEWHERE}
+    if arguments[0] in _CONNECTING and not _has_ssh_command(repository):
+        environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
     try:
         process = subprocess.Popen(
             [*command, *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            env={"GIT_SSH_COMMAND": "ssh -oBatchMode=yes", **environment, **_HARMLESS, **(further or {})},
+            env={**environment, **_HARMLESS, **(further or {})},
             start_new_session=True,
         )
     except OSError as error:
@@ -119,8 +133,36 @@ def git(
     if process.returncode != 0:
         said = complaint.decode("utf-8", "replace")
         raise_if_full(said)
-        raise GitFailed(_reason(said))
+        raise _failure(said)
     return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
+
+
+def _has_ssh_command(repository: Path | None) -> bool:
+    """Whether the user has chosen how git runs ssh. A default of ours would override that choice."""
+    if os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH"):
+        return True
+    return bool(
+        git(repository or _NO_REPOSITORY, ["config", "--default=", "--get", "core.sshCommand"]).strip()
+    )
+
+
+@contextmanager
+def scratch_repository() -> Iterator[Path]:
+    """Create an empty bare repository, without hooks or settings, and remove it afterwards."""
+    with TemporaryDirectory(prefix="convoy-git-") as name:
+        git(None, ["init", "--quiet", "--bare", "--template=", "--", name])
+        yield Path(name)
+
+
+def default_branch(url: str) -> str:
+    """The full name of the branch that a remote's `HEAD` points to; empty if it points to none.
+
+    Raises:
+        GitFailed, Unavailable: as `remote_refs`.
+    """
+    listed = git(_NO_REPOSITORY, ["ls-remote", "--symref", "--", url, "HEAD"], deadline=_LS_REMOTE_SECONDS)
+    found = re.search(r"(?m)^ref: (\S+)\tHEAD$", listed)
+    return found[1] if found else ""
 
 
 def remote_refs(url: str) -> dict[str, str]:
@@ -130,13 +172,16 @@ def remote_refs(url: str) -> dict[str, str]:
         GitFailed: git could not list them.
         Unavailable: there is no git, or the remote did not answer in a minute.
     """
-    listed = git(None, ["ls-remote", "--", url], deadline=_LS_REMOTE_SECONDS)
+    listed = git(_NO_REPOSITORY, ["ls-remote", "--", url], deadline=_LS_REMOTE_SECONDS)
     pairs = (line.split("\t", 1) for line in listed.splitlines() if "\t" in line)
     return {name: oid for oid, name in pairs}
 
 
-def _reason(complaint: str) -> str:
-    """The last lines of standard error, without the hints."""
+def _failure(complaint: str) -> GitFailed:
+    """Make the error of a command from its standard error, without git's hints."""
     lines = complaint.splitlines()
     kept = [line.strip() for line in lines if line.strip() and not line.startswith("hint:")]
-    return "; ".join(kept[-4:])[-1000:] or "git gave no reason"
+    output, half = "\n".join(kept), _MAX_ERROR_CHARS // 2
+    if len(output) > _MAX_ERROR_CHARS:
+        output = f"{output[:half]}\n[{len(output) - 2 * half:,} characters left out]\n{output[-half:]}"
+    return GitFailed("; ".join(kept[-4:])[-1000:] or "git gave no reason", output)

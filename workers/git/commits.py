@@ -2,14 +2,14 @@
 
 By `git fast-import`: it keeps the trees in memory and writes one pack. It runs on an empty bare repository
 of our own that borrows the target's object directory, so that nothing of the target (hook, filter, setting,
-ref) is read, executed or moved. The ids of the commits follow from the changes alone.
+ref) is read, executed or moved. The ids of the commits follow from the changes and the identity, unless they
+are signed.
 """
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import pygit2
 
@@ -20,8 +20,10 @@ from codeconvoy.schemas.path_names import levels
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.attributes import Attributes
-from codeconvoy.workers.git.command import GitFailed, git, raise_if_full
+from codeconvoy.workers.git.command import GitFailed, git, raise_if_full, scratch_repository
+from codeconvoy.workers.git.identity import Identity
 from codeconvoy.workers.git.incoming import Differences
+from codeconvoy.workers.git.signing import recommit
 from codeconvoy.workers.git.trees import GIT_MODES, Files, entry_at, is_utf8
 from codeconvoy.workers.projection.protocol import Change
 
@@ -96,11 +98,17 @@ class Rules:
 
 
 def write_commits(
-    repo: pygit2.Repository, workspace: str, parent: str, landed: Sequence[Landed], rules: Rules
+    repo: pygit2.Repository,
+    workspace: str,
+    parent: str,
+    landed: Sequence[Landed],
+    rules: Rules,
+    identity: Identity | None = None,
 ) -> str:
     """Write one commit for each change, on top of a parent. Gives the last commit's id.
 
     Raises:
+        BadInput: the commits can't be signed.
         Unavailable: the repository can't be written, or the disk is full.
     """
     if not landed:
@@ -110,12 +118,9 @@ def write_commits(
     try:
         stream = b"".join(part for number, one in enumerate(landed, 1) for part in writer.commit(number, one))
         stream += b"get-mark :%d\ndone\n" % len(landed)
-        with TemporaryDirectory(prefix="convoy-git-") as name:
-            ours = Path(name) / "repository.git"
-            git(None, ["init", "--quiet", "--bare", "--template=", "--", str(ours)])
-            return git(
-                ours, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed
-            ).strip()
+        with scratch_repository() as scratch:
+            tip = git(scratch, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed)
+        return recommit(repo, _objects(repo), parent, tip.strip(), identity or Identity())
     except (GitFailed, pygit2.GitError, OSError) as error:
         raise_if_full(str(error))
         raise Unavailable("git", f"{repo.path} can't be written: {error}", "Check its permissions") from error
@@ -198,11 +203,20 @@ class _Writer:
         return found.data if isinstance(found, pygit2.Blob) else b""
 
 
-def _message(workspace: str, change: Change) -> str:
+def _subject_and_body(change: Change) -> tuple[str, str]:
+    """Split the message of a change. A change without one is described by its role and summary."""
+    subject, _, body = change.message.strip().partition("\n")
+    if trailers.one_line(subject, trailers.MAX_SUBJECT):
+        return subject, change.message if len(subject) > trailers.MAX_SUBJECT else body
     more = f" and {len(change.files) - 1} more" if len(change.files) > 1 else ""
     done = change.summary or f"change {change.files[0].path}{more}" if change.files else "no files"
+    return f"{change.role}: {done}", ""
+
+
+def _message(workspace: str, change: Change) -> str:
+    subject, body = _subject_and_body(change)
     return trailers.message(
-        f"{change.role}: {done}",
+        subject,
         trailers.Trailers(
             workspace=workspace,
             change=change.number,
@@ -212,6 +226,7 @@ def _message(workspace: str, change: Change) -> str:
             role=change.role,
             merged_by=change.merged_by or "",
         ),
+        body,
     )
 
 

@@ -29,6 +29,11 @@ class Lineage:
     published: Published | None = None
     """The last publication that the log knows."""
 
+    @property
+    def rewritten(self) -> int:
+        """The last change whose commit people may have replaced; 0: they never rewrote the branch."""
+        return self.published.rewritten if self.published else 0
+
     def number_of(self, commit: pygit2.Commit) -> int | None:
         """The change that a commit holds; None if the workspace has not made the commit."""
         found = of_commit(commit)
@@ -40,11 +45,11 @@ class Lineage:
     def newest_in(self, repo: pygit2.Repository, tip: str, hidden: Sequence[str] = ()) -> tuple[str, int]:
         """The newest own commit that another one contains, with its change; else the base, and 0."""
         known, number = self.base, 0
-        if self.published and self.published.commit in repo and contains(repo, tip, self.published.commit):
+        if self.published and contains(repo, tip, self.published.commit):
             known, number = self.published.commit, self.published.change
         for commit in walk(repo, tip, [known, *hidden]):
             found = self.number_of(commit)
-            if found is not None:
+            if found is not None and found > self.rewritten:
                 return str(commit.id), found
         return known, number
 
@@ -72,8 +77,10 @@ def walk(repo: pygit2.Repository, tip: str, hidden: Sequence[str]) -> pygit2.Wal
 
 
 def contains(repo: pygit2.Repository, tip: str, commit: str) -> bool:
-    """Whether a commit is another one, or one of its ancestors."""
-    return tip == commit or repo.descendant_of(pygit2.Oid(hex=tip), pygit2.Oid(hex=commit))
+    """Whether a commit is another one, or one of its ancestors. A pruned commit is neither."""
+    return tip == commit or (
+        commit in repo and repo.descendant_of(pygit2.Oid(hex=tip), pygit2.Oid(hex=commit))
+    )
 
 
 def incoming(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> Differences | None:

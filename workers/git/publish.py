@@ -5,16 +5,21 @@ it is pushed from the mirror. Both are compare-and-swap.
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 
 import pygit2
 
-from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.git.command import GitFailed, git, raise_if_full
-from codeconvoy.workers.git.source import Remote, Source, explained, refresh, remote_refs_of
+from codeconvoy.schemas.errors import BadInput, CheckedOut
+from codeconvoy.workers.git.command import raise_if_full
+from codeconvoy.workers.git.push import push
+from codeconvoy.workers.git.source import Remote, Source, refresh, remote_refs_of
+from codeconvoy.workers.git.trailers import parse, text_of
 
 _MAX_LINKS = 5
 """Symbolic refs that lead from one to the next (git's own limit)."""
+_RECENT_COMMITS = 1_000
+"""Commits of a branch that are searched for published ones."""
 _IN_USE = ("rebase-merge/head-name", "rebase-apply/head-name", "BISECT_START")
 """Where git keeps the branch that a work tree returns to after a rebase or a bisection."""
 
@@ -63,12 +68,12 @@ def move_branch(source: Source, branch: str, current: str | None, tip: str) -> b
         tip: a commit that contains `current`.
 
     Raises:
-        BadInput: the branch is checked out, or its name is taken by a directory of refs.
-        Unavailable: the remote can't be reached or refuses the push, or the disk is full.
+        BadInput: the remote refuses the push, or the branch's name is taken by a directory of refs.
+        Unavailable: the branch is checked out, the remote can't be reached, or the disk is full.
     """
     check_branch(branch)
     if isinstance(source.location, Remote):
-        return _push(source, source.location.url, f"refs/heads/{branch}", current, tip)
+        return push(source, source.location.url, branch, current, tip)
     check_not_checked_out(source, branch)
     repo = source.repo
     name = _resolved(repo, f"refs/heads/{branch}")
@@ -91,36 +96,35 @@ def move_branch(source: Source, branch: str, current: str | None, tip: str) -> b
         raise BadInput("branch", f"{branch!r} can't be written: {error}", "Choose another branch") from error
 
 
-def _push(source: Source, url: str, name: str, current: str | None, tip: str) -> bool:
-    # The lease is a compare-and-swap on the server; an empty one means that there is no such branch.
-    lease = f"--force-with-lease={name}:{current or ''}"
-    options = ("--quiet", "--no-verify", "--recurse-submodules=no", lease)
-    try:
-        git(Path(source.repo.path), ["push", *options, "--", url, f"{tip}:{name}"])
-    except GitFailed as failed:
-        if remote_refs_of(url).get(name) != current:
-            return False
-        if "rejected" in failed.reason:
-            raise BadInput(
-                "branch", f"the remote refuses: {failed.reason}", "Choose another branch"
-            ) from failed
-        raise explained(failed) from failed
-    return True
-
-
 # Branches that are checked out -----------------------------------------------------------------------
 
 
 def check_free(source: Source, branch: str) -> None:
     """Refuse a branch that could not be written, before anything is done for it.
 
+    A result branch may be checked out: its user is looking at the work, and publishing waits for that.
+
     Raises:
-        BadInput: it is checked out, or can't be beside another one.
+        BadInput: it is checked out and holds no published work, or can't be beside another one.
+    """
+    check_name_free(source, branch)
+    try:
+        check_not_checked_out(source, branch)
+    except CheckedOut as used:
+        tip = branch_tip(source, branch)
+        recent = islice(source.repo.walk(pygit2.Oid(hex=tip)), _RECENT_COMMITS) if tip else ()
+        if not any(parse(text_of(commit)) for commit in recent):
+            remedy = "Choose another branch, or check out another one there"
+            raise BadInput("branch", used.reason, remedy) from used
+
+
+def check_name_free(source: Source, branch: str) -> None:
+    """Refuse a branch that git can't create.
+
+    Raises:
+        BadInput: its name is invalid, or can't be beside that of another branch.
     """
     check_branch(branch)
-    check_not_checked_out(source, branch)
-    if isinstance(source.location, Remote):
-        return
     full = f"refs/heads/{branch}"
     for other in source.repo.references:
         if other.startswith(f"{full}/") or full.startswith(f"{other}/"):
@@ -135,7 +139,7 @@ def check_not_checked_out(source: Source, branch: str) -> None:
     """Refuse a branch that a work tree is on: moving it would take back its user's files.
 
     Raises:
-        BadInput: names the work tree.
+        CheckedOut: names the work tree.
     """
     if isinstance(source.location, Remote):
         return  # the server refuses by itself
@@ -143,8 +147,7 @@ def check_not_checked_out(source: Source, branch: str) -> None:
     name = _resolved(repo, f"refs/heads/{branch}")
     for place, used in _checked_out(repo):
         if _resolved(repo, used) == name:
-            remedy = "Choose another branch, or check out another one there"
-            raise BadInput("branch", f"{branch!r} is checked out in {place}", remedy)
+            raise CheckedOut(branch, place)
 
 
 def _checked_out(repo: pygit2.Repository) -> Iterator[tuple[str, str]]:

@@ -20,8 +20,8 @@ from urllib.parse import unquote, urlsplit
 import pygit2
 from pygit2.enums import RepositoryOpenFlag
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.workers.git.command import DEADLINE_SECONDS, GitFailed, git, remote_refs
+from codeconvoy.schemas.errors import AccessDenied, BadInput, Unavailable
+from codeconvoy.workers.git.command import DEADLINE_SECONDS, GitFailed, default_branch, git, remote_refs
 from codeconvoy.workers.redact import BY_SHAPE
 
 MAX_CHARS = 4_096
@@ -33,6 +33,10 @@ _WINDOWS = re.compile(r"[A-Za-z]:\\|[A-Z]:/")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _BAD_REF = re.compile(r"[\x00-\x20\x7f:*?\[\\]|^-")
 _NO_REPOSITORY = re.compile(r"not found|does not exist|does not appear to be a git repo|not a git repo", re.I)
+_DENIED = re.compile(
+    r"returned error: 40[13]|Authentication failed|could not read (Username|Password)"
+    r"|Permission denied \(|Host key verification failed"
+)
 _OBJECT_FORMAT = re.compile(r"unknown object format|mismatched algorithms|server sha256", re.I)
 _EXTENSION = re.compile(
     r"unsupported extension name extensions\.(\S+)|unknown repository extensions? found:\W*(\w+)"
@@ -154,14 +158,35 @@ def open_source(repository: str, ref: str, cache: Path) -> Source:
 
 
 def ref_name(source: Source, ref: str) -> str:
-    """A name of the same ref that stays when somebody checks out another branch."""
-    if ref not in ("HEAD", "@") or isinstance(source.location, Remote):
+    """One name for all spellings of a ref, which stays when somebody checks out another branch.
+
+    Raises:
+        Unavailable: the remote can't be asked for its default branch.
+    """
+    if ref in ("HEAD", "@"):
+        ref = _head_name(source)
+    found = _lookup(source.repo, ref)
+    if found is None:
         return ref
-    if source.repo.head_is_detached:
-        return source.commit
-    head = source.repo.head
-    named = source.repo.lookup_reference_dwim(head.shorthand)  # a tag of the same name comes first
-    return head.shorthand if named.name == head.name else head.name
+    short = _lookup(source.repo, found.shorthand)  # a tag of the same name comes first
+    return found.shorthand if short is not None and short.name == found.name else found.name
+
+
+def _head_name(source: Source) -> str:
+    """The branch that `HEAD` is on, or else its commit."""
+    if isinstance(source.location, Local):
+        return source.commit if source.repo.head_is_detached else source.repo.head.name
+    try:
+        return default_branch(source.location.url) or "HEAD"
+    except GitFailed as failed:
+        raise explained(failed) from failed
+
+
+def _lookup(repo: pygit2.Repository, ref: str) -> pygit2.Reference | None:
+    try:
+        return repo.lookup_reference_dwim(ref)
+    except (KeyError, ValueError, pygit2.GitError):
+        return None
 
 
 def ref_tip(source: Source, ref: str) -> str | None:
@@ -220,6 +245,8 @@ def explained(failed: GitFailed) -> BadInput | Unavailable:
         return unread
     if _NO_REPOSITORY.search(failed.reason):
         return BadInput("repository", failed.reason, "Check the URL, and that git may read it")
+    if _DENIED.search(failed.output):
+        return AccessDenied(failed.output)
     return Unavailable("git remote", failed.reason, "Check the network, and git's credentials for it")
 
 

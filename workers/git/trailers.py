@@ -2,21 +2,32 @@
 
 The format is that of `git interpret-trailers`: the last paragraph of the message, one `Key: value` a line.
 A change of a workspace is found by `Convoy-Workspace` and `Convoy-Change`.
+
+Amending or rebasing a commit keeps its trailers, so these alone don't show that codeconvoy wrote it. A commit
+under a user's name has `Convoy-Digest`, a hash of its tree and parents: it is a person's commit as soon as
+either differs. A commit without a digest counts only under codeconvoy's own name as the committer.
 """
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import pygit2
 
+from codeconvoy.schemas.ids import sha256
+
 EMAIL_DOMAIN = "codeconvoy.invalid"
 COMMITTER = ("codeconvoy", f"codeconvoy@{EMAIL_DOMAIN}")
-"""Name and address of the committer of every commit that codeconvoy writes. A person who amends one
-becomes its committer."""
+"""Name and address of the committer if no identity is configured."""
 MAX_SUBJECT = 120
 
 _LINE = re.compile(r"(Convoy-[A-Za-z-]+): (.*)\Z")
 _UNPRINTABLE = re.compile(r"[\x00-\x20\x7f-\xa0\u2028\u2029\ud800-\udfff]+")
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
+_MISREAD = re.compile(r"(?im)^(?=Convoy-[a-z-]+\s*:|---(?:\s|$))")
+"""Lines of a body that git would take for one of our trailers, or for the end of the message."""
+_TRAILER = re.compile(r"[A-Za-z0-9-]+: .+")
+_DIGEST = "Convoy-Digest"
 _KEYS = {
     "workspace": "Convoy-Workspace",
     "change": "Convoy-Change",
@@ -48,11 +59,23 @@ def one_line(text: str, limit: int) -> str:
     return line if len(line) <= limit else line[: limit - 1].rstrip() + "…"
 
 
-def message(subject: str, trailers: Trailers) -> str:
-    """The whole message of a commit."""
+def message(subject: str, trailers: Trailers, body: str = "") -> str:
+    """The whole message of a commit. Trailers at the end of the body, such as a sign-off, stay trailers."""
     values = ((key, one_line(str(getattr(trailers, name)), 1_000)) for name, key in _KEYS.items())
-    lines = (f"{key}: {value}" for key, value in values if value)
+    lines = [f"{key}: {value}" for key, value in values if value]
+    if body := _MISREAD.sub("> ", _CONTROL.sub("", body)).lstrip("\n").rstrip():
+        ends_in_trailers = all(map(_TRAILER.fullmatch, body.rpartition("\n\n")[2].split("\n")))
+        lines.insert(0, body if ends_in_trailers else f"{body}\n")
     return "\n".join((one_line(subject, MAX_SUBJECT), "", *lines, ""))
+
+
+def with_digest(text: str, tree: str, parents: Sequence[str]) -> str:
+    """Add the trailer that ties a message to the tree and the parents of its commit."""
+    return f"{text}{_DIGEST}: {_digest(tree, parents)}\n"
+
+
+def _digest(tree: str, parents: Sequence[str]) -> str:
+    return sha256(" ".join((tree, *parents)).encode())[:12]
 
 
 def parse(text: str) -> Trailers | None:
@@ -61,7 +84,7 @@ def parse(text: str) -> Trailers | None:
     A squash of several commits names several changes, and so gives None as well.
     """
     paragraph = text.rstrip().rpartition("\n\n")[2]
-    found = [(match[1], match[2]) for line in paragraph.splitlines() if (match := _LINE.match(line))]
+    found = [(match[1], match[2]) for line in paragraph.split("\n") if (match := _LINE.match(line))]
     values = dict(found)
     change = values.get(_KEYS["change"], "")
     if len(values) < len(found) or not change.isdecimal() or text.count(f"\n{_KEYS['change']}: ") > 1:
@@ -70,9 +93,16 @@ def parse(text: str) -> Trailers | None:
     return Trailers(change=int(change), **named)
 
 
+def text_of(commit: pygit2.Commit) -> str:
+    """The message of a commit, whatever its encoding."""
+    return commit.raw_message.decode("utf-8", "replace")
+
+
 def of_commit(commit: pygit2.Commit) -> Trailers | None:
-    """The trailers of a commit that codeconvoy wrote and nobody has amended; else None."""
-    committer = commit.committer
-    if (committer.raw_name, committer.raw_email) != tuple(part.encode() for part in COMMITTER):
-        return None
-    return parse(commit.raw_message.decode("utf-8", "replace"))
+    """The trailers of a commit that codeconvoy wrote and nobody has amended or rebased; else None."""
+    text, committer = text_of(commit), commit.committer
+    if digest := re.search(rf"\n{_DIGEST}: (\w+)", text):
+        is_ours = digest[1] == _digest(str(commit.tree_id), [str(parent) for parent in commit.parent_ids])
+    else:
+        is_ours = (committer.raw_name, committer.raw_email) == tuple(part.encode() for part in COMMITTER)
+    return parse(text) if is_ours else None

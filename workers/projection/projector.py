@@ -137,6 +137,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         timestamp=record.timestamp,
         snapshot=proposed.snapshot,
         commit=proposed.commit,
+        taken_from=proposed.taken_from,
         merged_by=proposed.merge.strategy if proposed.merge else None,
         files=verdict.changed,
         message=proposed.message,

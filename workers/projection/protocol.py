@@ -65,6 +65,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     files: tuple[Changed, ...]
     message: str = ""
     """The whole commit message, if the proposal has one."""
+    taken_from: str = ""
+    """The ref or result branch whose tip `commit` was."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +91,10 @@ class Workspaces(Protocol):
     async def view(self, workspace: str) -> WorkspaceView | None:
         """The workspace, or None if it has not been begun, or the projection has not read that yet. Until
         `base.missing` is 0 it is not open."""
+        ...
+
+    async def catch_up(self, workspace: str) -> None:
+        """Wait until the projection has read all records of the workspace that are on the log by now."""
         ...
 
     async def is_forgotten(self, workspace: str) -> bool:

@@ -9,6 +9,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.workspace import File, Round
+from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.projection import workspace_fields as ws
 from codeconvoy.workers.projection.contents import Contents
 from codeconvoy.workers.projection.fields import change_field, change_in, version_field, version_in
@@ -46,6 +47,13 @@ class StoredWorkspaces(Workspaces):
         if head.base is None:
             return None
         return WorkspaceView(workspace, head.base, head.changes, head.published)
+
+    @override
+    async def catch_up(self, workspace: str) -> None:
+        log, partition = self.log_contents.log, self._partition(workspace)
+        at = TopicPartition(log.topics.proposals, partition)
+        end = (await log.reader.ends([at]))[at]
+        await self.fields.read(partition, (), lambda offset, _: offset >= end, f"offset {end} of proposals")
 
     @override
     async def is_forgotten(self, workspace: str) -> bool:

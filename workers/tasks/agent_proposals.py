@@ -46,6 +46,7 @@ def propose(context: Context, answer: Answer, lens: str, agent_id: str, seconds:
         agent_id=agent_id,
         role=task.role,
         summary=answer.summary if isinstance(answer, Edits) else "",
+        message=(answer.summary.strip() or task.goal) if isinstance(answer, Edits) else "",
         usage=answer.usage,
         seconds=seconds,
     )

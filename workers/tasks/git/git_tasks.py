@@ -6,7 +6,7 @@ again finds what it has done before, and does the rest.
 
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.tasks.git.import_files import import_files
@@ -24,6 +24,22 @@ class GitTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> ProposalPayload:
+        try:
+            return await self._execute(task)
+        except AccessDenied as denied:  # waiting would not help
+            remedy = denied.remedy
+            if isinstance(task.work, PublishWork):
+                remedy += f". The work is kept in workspace {task.workspace!a}: run `convoy publish` then"
+            raise BadInput("repository", denied.reason, remedy) from denied
+        except CheckedOut as used:
+            if task.job_id:
+                raise
+            # A command waits for this answer, and could show no notice.
+            raise BadInput(
+                "branch", used.reason, "Switch to another one, then run `convoy publish`"
+            ) from used
+
+    async def _execute(self, task: Task) -> ProposalPayload:
         match task.work:
             case ImportWork():
                 return await import_files(self._access, task, task.work)

@@ -1,22 +1,25 @@
 """Publishes the changes of a workspace: one commit each, in their order, on the workspace's branch."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job_state import GIT_ROLE
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.commits import Landed, Rules, write_commits
+from codeconvoy.workers.git.identity import read_identity
 from codeconvoy.workers.git.incoming import Lineage, contains, incoming
-from codeconvoy.workers.git.publish import branch_tip, check_not_checked_out, move_branch
+from codeconvoy.workers.git.publish import check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Source, open_source, ref_tip
-from codeconvoy.workers.git.trees import files_of
+from codeconvoy.workers.git.trees import entry_at, files_of
 from codeconvoy.workers.projection.protocol import Change, SeenFile, WorkspaceView
+from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files_after
 
 _TRIES = 5
@@ -30,27 +33,25 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
 
     Raises:
         BadInput: the branch can't be moved without losing something; names what to do.
-        Unavailable: the repository can't be reached or written, or the branch keeps moving.
+        Unavailable: the repository can't be reached or written, or the branch is checked out or keeps moving.
     """
-    view = await _view(access, task)
+    await access.workspaces.snapshot(task.workspace, (), task.after)  # waits until it is there
+    await access.workspaces.catch_up(task.workspace)
+    view = await access.view(task.workspace)
     source = await asyncio.to_thread(open_source, view.base.repository, view.base.commit, access.cache)
     for _ in range(_TRIES):
-        left_out = await _take_in_ref(access, view, source)
-        tip = await asyncio.to_thread(branch_tip, source, view.base.branch)
-        await _take_in_branch(access, view, source, tip)
-        view = await _view(access, task)
+        view, tip = await read_branch(access, view.name, source)
+        if conflict := await take_in_branch(access, task, view, source, tip):
+            reason = f"commit {str(tip)[:12]} on {view.base.branch!a} is not taken in: {conflict}"
+            raise BadInput(
+                "branch", reason, "Resolve it (convoy conflicts), or move the commit to another branch"
+            )
+        left_out = await _take_in_ref(access, await access.view(view.name), source)
+        view = await access.view(view.name)
         published = await _publish(access, view, source, tip)
         if published is not None:
             return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE, summary=left_out)
     raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
-
-
-async def _view(access: WorkspaceAccess, task: Task) -> WorkspaceView:
-    await access.workspaces.snapshot(task.workspace, (), task.after)  # waits until it is there
-    view = await access.workspaces.view(task.workspace)
-    if view is None:
-        raise BadInput("workspace", f"{task.workspace!a} is not open", "Import its repository first")
-    return view
 
 
 async def _take_in_ref(access: WorkspaceAccess, view: WorkspaceView, source: Source) -> str:
@@ -58,36 +59,8 @@ async def _take_in_ref(access: WorkspaceAccess, view: WorkspaceView, source: Sou
     tip = ref_tip(source, view.base.ref)
     if tip is None or not contains(source.repo, tip, view.base.commit):
         return ""
-    reason = await access.take_in(source, await access.lineage(view, source), tip)
+    reason = await access.take_in(source, await access.lineage(view, source), tip, view.base.ref)
     return f"without {view.base.ref} at {tip[:12]}: {reason}" if reason else ""
-
-
-async def _take_in_branch(
-    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
-) -> None:
-    """Take in what people have pushed to the branch: without that it can't be moved.
-
-    Raises:
-        BadInput: it no longer holds what was published, or commits on it conflict with the workspace.
-    """
-    branch, known = view.base.branch, view.published
-    if tip is None:
-        return
-    if (
-        known is not None
-        and known.change
-        and not (known.commit in source.repo and contains(source.repo, tip, known.commit))
-    ):
-        reason = f"{branch!a} no longer contains {known.commit[:12]}, which was published"
-        remedy = (
-            f"Restore it (git branch -f {branch} {known.commit[:12]}), or delete it to have it written anew"
-        )
-        raise BadInput("branch", reason, remedy)
-    current = await access.workspaces.view(view.name) or view
-    reason = await access.take_in(source, await access.lineage(current, source), tip)
-    if reason:
-        remedy = "Resolve it (convoy conflicts), or move the commit to another branch"
-        raise BadInput("branch", f"commit {tip[:12]} on {branch!a} is not taken in: {reason}", remedy)
 
 
 async def _publish(
@@ -96,8 +69,8 @@ async def _publish(
     """Write the changes that the branch doesn't hold yet, and move it. None if it has moved meanwhile."""
     lineage = await access.lineage(view, source)
     start, number = await asyncio.to_thread(_start, lineage, source, tip)
-    changes = lineage.changes[number:]
-    commit = tip or start
+    changes = list(_unwritten(source, start, lineage.changes[number:]))
+    commit = tip if tip is not None and contains(source.repo, tip, start) else start
     is_deleted = tip is None and number > 0
     if changes or is_deleted:
         check_not_checked_out(source, view.base.branch)
@@ -113,7 +86,22 @@ async def _publish(
         base_commit=view.base.commit,
         commits=view.changes,
         change=view.changes,
+        rewritten=lineage.rewritten,
     )
+
+
+def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterator[Change]:
+    """The changes that need a commit after `start`. A person's rewrite of the branch is there already."""
+    written: dict[str, Entry | None] = {}
+
+    def held(path: str) -> Entry | None:
+        return written[path] if path in written else entry_at(source.repo, start, path)
+
+    for change in changes:
+        is_there = change.taken_from and contains(source.repo, start, change.commit)
+        if not is_there or any(held(path) != after for path, _, after in change.files):
+            written.update((path, after) for path, _, after in change.files)
+            yield change
 
 
 def _start(lineage: Lineage, source: Source, tip: str | None) -> tuple[str, int]:
@@ -145,7 +133,8 @@ async def _write(
             commit = await _write_batch(access, source, lineage, commit, batch, rules)
         if tip is not None and not contains(repo, commit, tip):
             # What it brings was in the workspace before: it took no number.
-            taken = msgspec.structs.replace(changes[-1], files=(), commit=tip, summary=f"take in {tip[:12]}")
+            message = f"Merge commit '{tip[:12]}'"
+            taken = msgspec.structs.replace(changes[-1], files=(), commit=tip, message=message)
             commit = await _write_batch(access, source, lineage, commit, [taken], rules)
     return commit
 
@@ -183,6 +172,7 @@ async def _write_batch(
             unlisted = {path: sides for path, sides in found.items() if not is_normal(path)}
             landed.append(Landed(change, contents[change.number], change.commit, unlisted))
             heads.append(change.commit)
-        return write_commits(source.repo, lineage.workspace, parent, landed, rules)
+        identity = read_identity(access.identity, source)
+        return write_commits(source.repo, lineage.workspace, parent, landed, rules, identity)
 
     return await asyncio.to_thread(write)

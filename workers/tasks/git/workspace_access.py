@@ -3,21 +3,23 @@
 import asyncio
 import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pygit2
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode, Strategy
 from codeconvoy.schemas.job_state import GIT_ROLE
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.schemas.proposals import IN_GIT, MAX_PROPOSAL_BYTES, Edit, Proposed, Terms
+from codeconvoy.schemas.proposals import IN_GIT, MAX_PROPOSAL_BYTES, Edit, ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
+from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.incoming import Differences, Lineage, incoming
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
@@ -30,6 +32,7 @@ PEOPLE = Terms(strategies=(Strategy.THREE_WAY, Strategy.HUMAN), goal="Take in a 
 """How a conflict with a commit of people is resolved."""
 MERGE_SECONDS = 60.0
 """How long a task waits for a commit to be taken in."""
+STILL_MERGING = "it is still being merged"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +44,27 @@ class WorkspaceAccess:
     cache: Path
     """The directory in which mirrors of URLs are kept."""
     tracing: Tracing = OFF
+    identity: IdentitySettings = field(default_factory=IdentitySettings)
+
+    async def view(self, workspace: str) -> WorkspaceView:
+        """Read a workspace that has been opened.
+
+        Raises:
+            BadInput: it has not.
+        """
+        view = await self.workspaces.view(workspace)
+        if view is None:
+            raise BadInput("workspace", f"{workspace!a} is not open", "Import its repository first")
+        return view
+
+    async def record(self, record: ProposalRecord) -> None:
+        """Write a record that can't conflict, and wait until readers see it.
+
+        Raises:
+            Unavailable: the broker can't be reached, or the projection is too far behind.
+        """
+        await self.writer.append(record)
+        await self.workspaces.catch_up(record.workspace)
 
     async def lineage(self, view: WorkspaceView, source: Source) -> Lineage:
         """The workspace's changes, and where they stand in its repository: with the commits that they have
@@ -67,13 +91,34 @@ class WorkspaceAccess:
         base = await asyncio.to_thread(files_of, source.repo, lineage.base)
         return files_after(base, lineage.changes)
 
-    async def take_in(self, source: Source, lineage: Lineage, tip: str) -> str:
-        """Propose what a commit of people brings, once. Gives the reason if it is not in the workspace."""
+    async def take_in(self, source: Source, lineage: Lineage, tip: str, origin: str = "") -> str:
+        """Propose what a commit of people brings, once. Gives the reason if it is not in the workspace.
+
+        `origin` is the ref or the result branch whose tip the commit is.
+        """
         heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
         found = await asyncio.to_thread(incoming, source.repo, tip, heads)
         if found is None:
             return ""
-        task_id = ids.derived("commit", lineage.workspace, tip)
+        # A rewrite of the branch may have dropped the commit: it is then taken in again.
+        task_id = ids.derived("commit", lineage.workspace, tip, *filter(None, [lineage.rewritten]))
+        return await self.propose_commit(source, lineage, task_id, found, tip, origin, held=heads[0])
+
+    async def propose_commit(
+        self,
+        source: Source,
+        lineage: Lineage,
+        task_id: str,
+        found: Differences,
+        tip: str,
+        origin: str,
+        *,
+        held: str = "",
+    ) -> str:
+        """Propose the differences that a commit brings. Gives the reason if they have not landed.
+
+        If they need several records, all but the last name the commit `held` instead, if one is given.
+        """
         answer = (await self.workspaces.round(lineage.workspace, task_id)).answer
         if answer is not None:
             return _reason(answer)
@@ -82,11 +127,13 @@ class WorkspaceAccess:
             # A commit is taken in when its last part is. Conflicts are in the first one: if they can't be
             # merged, nothing has landed. Parts are named by their files: after a crash, other ones are left.
             part_id = ids.derived(task_id, *(edit.path for edit in part))
-            proposed = await self._proposed(source, lineage.workspace, heads[0], tip, part)
+            proposed = await self._proposed(
+                source, lineage.workspace, held or tip, tip, part, "" if held else origin
+            )
             reason = await self._propose(lineage.workspace, part_id, proposed)
             if reason:
                 return reason
-        proposed = await self._proposed(source, lineage.workspace, tip, tip, last)
+        proposed = await self._proposed(source, lineage.workspace, tip, tip, last, origin)
         return await self._propose(lineage.workspace, task_id, proposed)
 
     async def _propose(self, workspace: str, task_id: str, proposed: Proposed) -> str:
@@ -101,7 +148,7 @@ class WorkspaceAccess:
             return await asyncio.to_thread(edits_of, source.repo, found, snapshot.files, attributes)
 
     async def _proposed(
-        self, source: Source, workspace: str, commit: str, tip: str, edits: Sequence[Edit]
+        self, source: Source, workspace: str, commit: str, tip: str, edits: Sequence[Edit], origin: str
     ) -> Proposed:
         author, subject = _author_and_subject(source.repo, tip)
         return Proposed(
@@ -113,6 +160,8 @@ class WorkspaceAccess:
             agent_id=author,
             role=GIT_ROLE,
             summary=subject,
+            message=f"Merge commit '{tip[:12]}'\n\n{subject}",
+            taken_from=origin,
         )
 
 
@@ -139,7 +188,7 @@ def parts_of(edits: Sequence[Edit], most: int = sys.maxsize) -> Sequence[Sequenc
 
 def _reason(answer: Answer | None) -> str:
     if answer is None:
-        return "it is still being merged"
+        return STILL_MERGING
     return "" if answer.kind is AnswerKind.LANDED else answer.reason or str(answer.kind)
 
 

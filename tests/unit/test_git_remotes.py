@@ -1,0 +1,130 @@
+"""Jobs on remotes that deny, refuse or fail. Scripts stand in for ssh, and run git's server side here."""
+
+import os
+import re
+import shlex
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+import pytest
+
+from codeconvoy.schemas.tasks import PublishWork
+from codeconvoy.workers.git.push import is_outage
+from tests.support.daily_jobs import daily_jobs, texts_of
+from tests.support.git_repos import git, repository
+from tests.support.git_world import GitWorld
+
+SERVE = 'touch "$0.ran"\nunset GIT_CONFIG_PARAMETERS\nfor last; do :; done\nexec sh -c "$last"'
+
+
+def script(path, text):
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return str(path)
+
+
+@pytest.fixture
+def remote(tmp_path, monkeypatch):
+    for name in [name for name in os.environ if name.startswith("GIT_") or name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    script(tmp_path / "bin" / "ssh", SERVE)
+    monkeypatch.setenv("PATH", f"{tmp_path / 'bin'}:{os.environ['PATH']}")
+    monkeypatch.setenv("GIT_SSH_VARIANT", "simple")
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(tmp_path / "gitconfig"))
+    monkeypatch.setenv("GIT_CONFIG_NOSYSTEM", "1")
+    return repository(tmp_path / "shop", {"a": b"a"}, bare=True)
+
+
+@pytest.fixture
+def url(remote):
+    return f"ssh://127.0.0.1{remote}"
+
+
+@pytest.fixture
+def jobs(remote):
+    with daily_jobs(remote) as running:
+        yield running
+
+
+class ReadOnly(SimpleHTTPRequestHandler):
+    def do_GET(self):
+        if "git-receive-pack" not in self.path:
+            super().do_GET()
+            return
+        self.send_response(403)
+        self.send_header("Content-Type", "text/plain")
+        self.end_headers()
+        self.wfile.write(b"Write access to repository not granted.\n")
+
+
+def test_missing_write_access_is_found_before_any_agent_runs(remote, jobs):
+    git(remote, "update-server-info")
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(ReadOnly, directory=remote)) as server:
+        Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            reason = jobs.fail("one", repository=f"http://127.0.0.1:{server.server_port}/")
+        finally:
+            server.shutdown()
+    assert "remote: Write access to repository not granted." in reason
+    assert not jobs.seen
+
+
+def test_a_refusal_ends_the_job_with_every_line_and_the_commits_can_be_fetched(tmp_path, remote, url, jobs):
+    rules = [f"Rule {number}: commits must have verified signatures; try again." for number in range(60)]
+    script(remote / "hooks" / "pre-receive", "".join(f"echo '{rule}'\n" for rule in rules) + "exit 1")
+    reason = jobs.fail("one", repository=url)
+    assert all(f"remote: {rule}\n" in reason for rule in rules)
+    git(tmp_path / "shop", *shlex.split(re.search("`git (fetch .*?)`", reason)[1]))
+    assert "one" in texts_of(tmp_path / "shop", "FETCH_HEAD")
+    (remote / "hooks" / "pre-receive").unlink()
+    branch, start = jobs.run("two", repository=url)
+    assert start.endswith("main: it has work that is not published yet")
+    assert set(texts_of(remote, branch)) == {"a", "one", "two"}
+
+
+def test_a_key_that_is_revoked_during_a_job_is_not_waited_for(tmp_path, remote, url):
+    world = GitWorld(remote)
+    world.repository = url
+    world.imported("a")
+    world.edit({"a": b"1"})
+    script(tmp_path / "bin" / "ssh", "echo 'git@host: Permission denied (publickey).' >&2; exit 255")
+    void, _ = world.do(PublishWork())
+    assert not void.is_retryable
+    assert "(publickey)" in void.reason and "convoy publish" in void.reason
+
+
+def test_the_user_s_ssh_command_is_used_and_not_that_of_a_repository(tmp_path, url, jobs, monkeypatch):
+    git(tmp_path, "config", "--file=gitconfig", "core.sshCommand", script(tmp_path / "bin" / "users", SERVE))
+    git(tmp_path / "shop", "config", "core.sshCommand", script(tmp_path / "bin" / "repositorys", SERVE))
+    monkeypatch.chdir(tmp_path / "shop")
+    jobs.run("one", repository=url)
+    assert [path.name for path in tmp_path.glob("bin/*.ran")] == ["users.ran"]
+
+
+def test_a_branch_that_was_deleted_on_the_remote_is_discarded(remote, url, jobs):
+    first, _ = jobs.run("bad", repository=url)
+    assert jobs.run("worse", repository=url, ref="main")[0] == first
+    git(remote, "branch", "-D", first)
+    assert set(texts_of(remote, jobs.run("good", repository=url)[0])) == {"a", "good"}
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"),
+    [
+        ("fatal: unable to access 'u': The requested URL returned error: 503", True),
+        ("fatal: unable to access 'u': The requested URL returned error: 429", True),
+        ("ssh: connect to host h port 22: Connection refused", True),
+        ("error: RPC failed; HTTP 502 curl 22\nfatal: the remote end hung up unexpectedly", True),
+        ("error: RPC failed; HTTP 413 curl 22\nfatal: the remote end hung up unexpectedly", False),
+        ("ERROR: The key is marked as read only.\nfatal: Could not read from remote repository.", False),
+        (
+            "remote: Try again\nfatal: unable to access 'u': The requested URL returned error: 403",
+            False,
+        ),
+        ("fatal: unable to access 'https://h/handshake': The requested URL returned error: 401", False),
+    ],
+)
+def test_which_failures_of_a_push_are_waited_for(output, expected):
+    assert is_outage(output) is expected

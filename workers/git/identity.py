@@ -1,0 +1,100 @@
+"""Finds the author, the committer and the signing key of published commits.
+
+The worker's settings come first. On the user's own machine, git's configuration supplies the rest, as it
+would for `git commit` in that repository, with one exception: the repository never chooses a program.
+"""
+
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.identity_settings import IdentitySettings
+from codeconvoy.workers.git.source import Remote, Source
+from codeconvoy.workers.git.trailers import one_line
+
+_USER_SCOPES = ("system", "global", "command")
+_REPOSITORY_MAY_SET = re.compile(
+    r"(user|author|committer)\.(name|email)|user\.signingkey|commit\.gpgsign|gpg\.format"
+)
+_FALSE = ("", "false", "no", "off", "0")
+_MAX_CHARS = 254
+
+
+class Person(NamedTuple):
+    """The author or the committer of a commit."""
+
+    name: str
+    email: str
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """In whose name commits are written. By default the role is the author, and codeconvoy the committer."""
+
+    author: Person | None = None
+    committer: Person | None = None
+    signing: Mapping[str, str] = field(default_factory=dict)
+    """Git's configuration for signing; empty: commits are not signed."""
+
+
+def read_identity(settings: IdentitySettings, source: Source) -> Identity:
+    """Read the identity for commits to a repository.
+
+    Raises:
+        BadInput: git's configuration is invalid.
+    """
+    if not settings.follows_user:
+        return choose_identity(settings, {}, {})
+    return choose_identity(settings, _read_config(source), os.environ)
+
+
+def choose_identity(
+    settings: IdentitySettings, config: Mapping[str, str], environment: Mapping[str, str]
+) -> Identity:
+    """Combine the worker's settings with git's, in git's order of precedence."""
+
+    def configured(role: str, part: str) -> str:
+        variable = environment.get(f"GIT_{role}_{part}".upper())
+        return variable or config.get(f"{role}.{part}") or config.get(f"user.{part}", "")
+
+    def person(role: str) -> Person | None:
+        email = _clean(settings.email or configured(role, "email") or environment.get("EMAIL", ""))
+        name = _clean(settings.name or configured(role, "name"))
+        return Person(name or email.partition("@")[0] or email, email) if email else None
+
+    signing: dict[str, str] = {}
+    if settings.signing_key or config.get("commit.gpgsign", "").lower() not in _FALSE:
+        signing = {key: value for key, value in config.items() if key.startswith("gpg.")}
+        signing["gpg.format"] = settings.signing_format or config.get("gpg.format", "openpgp")
+        if key := settings.signing_key or config.get("user.signingkey"):
+            signing["user.signingkey"] = key
+    return Identity(person("author"), person("committer"), signing)
+
+
+def _clean(text: str) -> str:
+    """Remove the characters that would end a field of a commit's header."""
+    return one_line(re.sub("[<>]", "", text), _MAX_CHARS)
+
+
+def _read_config(source: Source) -> dict[str, str]:
+    """Read git's configuration for a repository. Of the repository's own, only harmless keys are kept."""
+    # A mirror has no remote, but `includeIf "hasconfig:remote.*.url:…"` asks for one.
+    remote = {"remote.origin.url": source.location.url} if isinstance(source.location, Remote) else {}
+    try:
+        listed = git(Path(source.repo.path), ["config", "--list", "--show-scope", "-z"], config=remote)
+    except GitFailed as failed:
+        raise BadInput("git config", failed.reason, "Correct it: see `git config --list`") from failed
+    parts, config = listed.split("\0"), {}
+    for scope, entry in zip(parts[::2], parts[1::2], strict=False):
+        key, has_value, value = entry.partition("\n")
+        if scope in _USER_SCOPES or _REPOSITORY_MAY_SET.fullmatch(key):
+            config[key] = value if has_value else "true"
+    key_file = os.path.join(source.repo.workdir or source.repo.path, config.get("user.signingkey", ""))
+    if config.get("gpg.format") == "ssh" and os.path.isfile(key_file):  # git takes it from the work tree
+        config["user.signingkey"] = key_file
+    return config

@@ -1,0 +1,91 @@
+"""Decides whether a job continues a workspace. A workspace lives as long as a pull request would.
+
+Each rule returns the reason against continuing, in words for the user, or an empty string.
+"""
+
+import pygit2
+
+from codeconvoy.schemas.workspace import Base
+from codeconvoy.workers.git.incoming import Lineage, contains
+from codeconvoy.workers.git.merged import conflicting_paths, is_merged
+from codeconvoy.workers.projection.protocol import Change
+
+_PATHS_SHOWN = 3
+
+
+def why_over(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
+    """Why a workspace has no pending work that the ref merges into.
+
+    Args:
+        repo: the workspace's repository.
+        base: where the workspace began.
+        lineage: its changes.
+        tip: the commit of its result branch; None: there is no such branch.
+        ref: the commit that its ref names now.
+    """
+    if reason := _why_not_pending(repo, base, lineage, tip, ref):
+        return reason
+    if dropped := _dropped_commit(repo, base, lineage, tip, ref):
+        return f"{base.ref} no longer contains commit {dropped[:12]}, which {base.branch} builds on"
+    if tip is not None and (paths := conflicting_paths(repo, tip, ref)):
+        more = f" and {len(paths) - _PATHS_SHOWN} more" if len(paths) > _PATHS_SHOWN else ""
+        return (
+            f"{base.ref} conflicts with {base.branch} in {', '.join(map(ascii, paths[:_PATHS_SHOWN]))}{more}"
+        )
+    return ""
+
+
+def why_unfit(base: Base, asked: Base) -> str:
+    """Why a job's commands don't fit a workspace.
+
+    A job without a check may join a workspace with one. Its agents are then held to that check, which needs
+    the same preparation and directory.
+    """
+    if asked.check and asked.check != base.check:
+        return f"the check differs from that of {base.branch}"
+    if (asked.prepare or base.check) and base.prepare not in (None, asked.prepare):
+        return f"`prepare` differs from that of {base.branch}"
+    if base.check and asked.directory != base.directory:
+        return f"the check of {base.branch} runs in another directory"
+    return ""
+
+
+def _why_not_pending(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
+    published = lineage.published
+    if published is None or base.branch == base.ref:
+        return ""
+    work = [change for change in lineage.changes if not change.commit]
+    has_unpublished = any(change.number > published.change for change in work)
+    if not published.change:  # no branch was written
+        is_outdated = not has_unpublished and tip is None and ref != base.commit
+        return "the last job changed nothing" if is_outdated else ""
+    last = tip or published.commit
+    is_all_by_agents = last == published.commit and all(
+        change.taken_from != base.branch for change in lineage.changes
+    )
+    tasks = {change.task_id for change in work if is_all_by_agents and change.number <= published.change}
+    if last not in repo or not is_merged(repo, last, ref, tasks):
+        return f"{base.branch} was deleted" if tip is None else ""
+    if has_unpublished and contains(repo, last, published.commit):
+        return ""
+    return f"{base.ref} already has all that {base.branch} held"
+
+
+def _dropped_commit(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
+    """A commit that the workspace has from the ref, and that was since amended, reset or rebased away."""
+    if not contains(repo, ref, base.commit):
+        return base.commit
+    published = lineage.published.change if lineage.published else 0
+    for change in lineage.changes:
+        if change.commit and not contains(repo, ref, change.commit):
+            is_kept = tip is None or change.number > published or contains(repo, tip, change.commit)
+            if is_kept and _is_from_ref(repo, base, lineage, change):
+                return change.commit
+    return ""
+
+
+def _is_from_ref(repo: pygit2.Repository, base: Base, lineage: Lineage, change: Change) -> bool:
+    if change.taken_from:
+        return change.taken_from == base.ref or change.taken_from != base.branch
+    # Older records name no origin. Commits that people added to the branch build on published ones.
+    return change.commit not in repo or not lineage.newest_in(repo, change.commit)[1]

@@ -1,0 +1,53 @@
+"""Finds out whether a branch has been merged into another one, or could be."""
+
+from collections.abc import Collection
+
+import pygit2
+
+from codeconvoy.workers.git.incoming import contains, walk
+from codeconvoy.workers.git.trailers import text_of
+from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
+
+
+def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[str] = ()) -> bool:
+    """Whether a branch was merged, squashed or rebased into a ref, also if it was edited or reverted since.
+
+    A squash leaves no parent to follow. It is known by its content: merging the branch into that commit would
+    change nothing. If it was edited before it was committed, it is known by the trailers in its message.
+
+    Args:
+        repo: holds both commits.
+        branch: the tip of the branch.
+        ref: the tip of the ref.
+        tasks: the ids of all tasks whose work the branch holds; empty if it also holds other work.
+    """
+    if contains(repo, ref, branch):
+        return True
+    fork = repo.merge_base(pygit2.Oid(hex=branch), pygit2.Oid(hex=ref))
+    if fork is None:
+        return False
+    changed = changed_files(repo, str(fork), branch)
+    before = {path: old for path, (old, _) in changed.items() if is_utf8(path)}
+    unnamed, tried = set(tasks), set()
+    for commit in walk(repo, ref, [branch]):
+        unnamed -= {line.strip().removeprefix("Convoy-Task: ") for line in text_of(commit).split("\n")}
+        if tasks and not unnamed:
+            return True
+        # Merging is slow. Only a commit in which all of the branch's files have changed can hold its work.
+        if any(entry_at(repo, str(commit.id), path) == old for path, old in before.items()):
+            continue
+        entries = tuple(entry_at(repo, str(commit.id), path) for path in before)
+        if entries not in tried:
+            tried.add(entries)
+            merged = repo.merge_commits(commit, repo[branch].peel(pygit2.Commit))
+            if merged.conflicts is None and not len(merged.diff_to_tree(commit.tree)):
+                return True
+    return False
+
+
+def conflicting_paths(repo: pygit2.Repository, branch: str, ref: str) -> list[str]:
+    """The files that git can't merge between two commits, sorted."""
+    if contains(repo, branch, ref):
+        return []
+    merged = repo.merge_commits(pygit2.Oid(hex=branch), pygit2.Oid(hex=ref))
+    return sorted({side.path for sides in merged.conflicts or () for side in sides if side is not None})

@@ -1,0 +1,88 @@
+"""Pushes a branch from the mirror to its remote, and tells a refusal from an outage.
+
+An outage is waited for. A refusal would only be repeated, so it ends the job.
+"""
+
+import re
+import shlex
+import socket
+from pathlib import Path
+
+import pygit2
+
+from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
+from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
+
+_PUSH = ("push", "--quiet", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
+_DRY_RUN_SECONDS = 60.0
+_REFUSED = "refs/convoy/refused"
+"""Where the mirror keeps commits that the remote has refused."""
+_OUTAGE = re.compile(
+    r"(returned error:|HTTP) (5\d\d|408|429)|could not resolve|(failed|unable) to connect|couldn't connect"
+    r"|connection (refused|reset|closed)|closed by remote host|timed out|unreachable|no route to host"
+    r"|broken pipe|empty reply|early EOF|hung up|unexpected disconnect|RPC failed; curl|recv (failure|error)"
+    r"|internal server error|temporar|try again|handshake|SSL_",
+    re.I,
+)
+_REJECTION = re.compile(
+    r"\[(remote )?rejected\](?!.*Internal Server Error)|(returned error:|HTTP) 4(?!08|29)\d\d"
+    r"|Authentication failed|Permission denied"
+)
+
+
+def check_push(source: Source, branch: str) -> None:
+    """Check that the worker may push to the remote, if the source has one. Nothing is sent.
+
+    The remote's hooks and branch rules only run on a real push.
+
+    Raises:
+        BadInput: the worker has no write access.
+        Unavailable: the remote can't be reached.
+    """
+    if not isinstance(source.location, Remote):
+        return
+    arguments = [*_PUSH, "--dry-run", "--", source.location.url, f"+{source.commit}:refs/heads/{branch}"]
+    try:
+        git(Path(source.repo.path), arguments, deadline=_DRY_RUN_SECONDS)
+    except GitFailed as failed:
+        _raise_if_outage(failed)
+        remedy = "Give the git worker write access, or run the job on a local clone"
+        raise BadInput("repository", f"pushing to it is refused:\n{failed.output}", remedy) from failed
+
+
+def push(source: Source, url: str, branch: str, current: str | None, tip: str) -> bool:
+    """Move a remote's branch from `current` to `tip`. Returns False if it has moved meanwhile.
+
+    Raises:
+        BadInput: the remote refuses; has all of its lines, and names where the commits are.
+        Unavailable: the remote can't be reached, or the branch is checked out there.
+    """
+    name, mirror = f"refs/heads/{branch}", Path(source.repo.path)
+    # The lease is a compare-and-swap on the server; an empty one means that there is no such branch.
+    lease = f"--force-with-lease={name}:{current or ''}"
+    try:
+        git(mirror, [*_PUSH, lease, "--", url, f"{tip}:{name}"])
+    except GitFailed as failed:
+        if remote_refs_of(url).get(name) != current:
+            return False
+        if "(branch is currently checked out)" in failed.output:
+            raise CheckedOut(branch, url) from failed
+        _raise_if_outage(failed)
+        kept = f"{_REFUSED}/{tip[:12]}"
+        source.repo.create_reference_direct(kept, pygit2.Oid(hex=tip), True)
+        fetch = shlex.join(("git", "fetch", str(mirror), kept))
+        reason = f"the push of {branch!a} is refused:\n{failed.output}\n"
+        reason += f"The commits are on host {socket.gethostname()}: `{fetch}`"
+        raise BadInput("push", reason, "Remove the cause, then run `convoy publish`") from failed
+    return True
+
+
+def is_outage(output: str) -> bool:
+    """Whether a push that failed with this output may succeed later without anybody's help."""
+    return bool(_OUTAGE.search(output)) and not _REJECTION.search(output)
+
+
+def _raise_if_outage(failed: GitFailed) -> None:
+    if is_outage(failed.output):
+        raise Unavailable("git remote", failed.reason, "Check the network and the server") from failed

@@ -1,0 +1,206 @@
+"""Opens a job's workspace if it is new, checks that the job fits it, and brings it up to the job's ref."""
+
+import asyncio
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import pygit2
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.workspace import Base
+from codeconvoy.workers.git.incoming import Lineage, contains
+from codeconvoy.workers.git.publish import branch_tip, check_name_free, check_not_checked_out
+from codeconvoy.workers.git.source import Local, Source, locate
+from codeconvoy.workers.git.trailers import of_commit
+from codeconvoy.workers.git.trees import Files, files_of, is_utf8
+from codeconvoy.workers.projection.protocol import WorkspaceView
+from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
+from codeconvoy.workers.tasks.git.workspace_access import STILL_MERGING, WorkspaceAccess
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+_OPEN_SECONDS = 60.0
+_LISTED_BYTES = 120
+"""Of a listed file in a record, besides its path: an upper bound."""
+_OWN = "Give the job a workspace of its own: `workspace` in the job file, or --workspace NAME"
+
+
+class RefConflict(BadInput):
+    """The job's ref can't be merged into its workspace, so its agents would not see it."""
+
+
+class Entered(NamedTuple):
+    """A workspace that is ready for a job's agents."""
+
+    view: WorkspaceView
+    start: str
+    """What the job starts from, and why, for its user."""
+
+
+async def enter_workspace(
+    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
+) -> Entered:
+    """Make the task's workspace ready for its job. If it is new, it gets the base `asked`.
+
+    Raises:
+        BadInput: the job doesn't fit the workspace, or its ref can't be merged into it.
+        Unavailable: the repository can't be read, or the workspace does not open in time.
+    """
+    name = task.workspace
+    await access.workspaces.catch_up(name)
+    before = await access.workspaces.view(name)
+    if before is None and await access.workspaces.is_forgotten(name):
+        reason = f"{name!a} was erased by `convoy forget`, and its log was kept"
+        raise BadInput("workspace", reason, "Set another `workspace` in the job file")
+    if before is not None:
+        await asyncio.to_thread(check_job, before, work, source)
+    if before is None or before.base.missing:  # the worker that began to open it may have died
+        opened = await open_workspace(access, name, before.base if before else asked, source)
+        await asyncio.to_thread(check_job, opened, work, source)
+    view, tip = await read_branch(access, name, source)
+    lineage, branch = await access.lineage(view, source), view.base.branch
+    await asyncio.to_thread(_check_unused, source, branch, tip, lineage)
+    # The branch comes first: a person may have resolved a conflict with the ref there.
+    conflict = await take_in_branch(access, task, view, source, tip)
+    await _take_in_ref(access, await access.view(name), source, asked.ref)
+    start = _describe_start(before, work, branch, asked.ref)
+    if conflict:
+        start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
+    return Entered(await access.view(name), start)
+
+
+def _describe_start(before: WorkspaceView | None, work: ImportWork, branch: str, ref: str) -> str:
+    if before is None or not before.changes:
+        return f"starts {branch} from {ref}: its workspace has no earlier work"
+    if not work.chooses_workspace:
+        why = "the job names its workspace"
+    elif work.branch:
+        why = "the job names this branch"
+    elif before.published is None or before.published.change < before.changes:
+        why = "it has work that is not published yet"
+    else:
+        why = "it is not merged yet (delete it to start afresh)"
+    return f"continues {branch}, up to date with {ref}: {why}"
+
+
+async def _take_in_ref(access: WorkspaceAccess, view: WorkspaceView, source: Source, ref: str) -> None:
+    conflict = await access.take_in(source, await access.lineage(view, source), source.commit, ref)
+    at, branch = f"{ref} at {source.commit[:12]}", view.base.branch
+    if conflict == STILL_MERGING:
+        raise Unavailable("git", f"{at} is still being merged", "Is `convoy worker merge` running?")
+    if conflict:
+        remedy = (
+            f"Merge {ref} into {branch} with git or `convoy conflicts`, or use a new workspace and branch"
+        )
+        raise RefConflict("ref", f"{at} conflicts with the work for {branch}: {conflict}", remedy)
+
+
+async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source: Source) -> WorkspaceView:
+    """Write the tree that the workspace begins with. If another job is first, its workspace counts."""
+    await asyncio.to_thread(_check_new_branch, source, name, base)
+    files = await asyncio.to_thread(files_of, source.repo, base.commit)
+    parts = list(_listed_parts(files))
+    for number, part in enumerate(parts):
+        opened = WorkspaceOpened(
+            repository=base.repository,
+            ref=base.ref,
+            commit=base.commit,
+            branch=base.branch,
+            check=base.check,
+            prepare=base.prepare,
+            directory=base.directory,
+            follows=base.follows,
+            files=part,
+            part=number,
+            parts=len(parts),
+        )
+        task_id = ids.derived("open", name, base.commit, number)
+        await access.writer.append(access.writer.ownerless(name, task_id, opened))
+
+    async def look() -> WorkspaceView | None:
+        view = await access.workspaces.view(name)
+        return view if view is not None and not view.base.missing else None
+
+    view = await wait_for(look, _OPEN_SECONDS)
+    if view is None:
+        reason = f"workspace {name!a} was not open after {_OPEN_SECONDS:.0f} seconds"
+        raise Unavailable("projection", reason, "See `convoy doctor`")
+    return view
+
+
+def _listed_parts(files: Files) -> Iterator[tuple[Listed, ...]]:
+    """The base tree in parts that fit into records. Names that are not UTF-8 stay in git alone."""
+    part: list[Listed] = []
+    size = 0
+    for path, entry in files.items():
+        if not is_utf8(path):
+            continue
+        size += len(path.encode()) + _LISTED_BYTES
+        if size > MAX_PROPOSAL_BYTES:
+            yield tuple(part)
+            part, size = [], len(path.encode()) + _LISTED_BYTES
+        part.append(Listed(path=path, entry=entry))
+    yield tuple(part)
+
+
+def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
+    """Refuse a job that asks for something else than its workspace has.
+
+    Raises:
+        BadInput: names what differs.
+    """
+    base = view.base
+    if _spelled(work.repository) != _spelled(base.repository):
+        raise BadInput("repository", f"its workspace {view.name!a} is one of {base.repository!a}", _OWN)
+    for field, asked, has in (("branch", work.branch, base.branch), ("check", work.check, base.check)):
+        if asked and asked != has:
+            raise BadInput(field, f"{asked!a} differs from {has!a}, which workspace {view.name!a} has", _OWN)
+    if not contains(source.repo, source.commit, base.commit):
+        reason = (
+            f"{work.ref!a} no longer contains {base.commit[:12]}, which workspace {view.name!a} began with"
+        )
+        raise BadInput("ref", reason, _OWN)
+    check_name_free(source, base.branch)
+
+
+def _spelled(repository: str) -> str:
+    """One spelling for all names of a repository."""
+    location = locate(repository)
+    if isinstance(location, Local):
+        return str(location.path.resolve()).removesuffix("/.git")
+    return location.url.rstrip("/").removesuffix(".git")
+
+
+def _check_new_branch(source: Source, workspace: str, base: Base) -> None:
+    """Refuse a branch for a new workspace that can't be created, or that somebody else works on."""
+    check_name_free(source, base.branch)
+    try:
+        check_not_checked_out(source, base.branch)
+    except CheckedOut as used:
+        raise BadInput(
+            "branch", used.reason, "Choose another branch, or check out another one there"
+        ) from used
+    tip = branch_tip(source, base.branch)
+    # Commits of a workspace of this name may be those of a job that has just opened it.
+    found = of_commit(source.repo[tip].peel(pygit2.Commit)) if tip else None
+    if found is not None and found.workspace != workspace:
+        _check_unused(source, base.branch, tip, Lineage(workspace, base.commit, ()))
+
+
+def _check_unused(source: Source, branch: str, tip: str | None, lineage: Lineage) -> None:
+    """Refuse a branch that another workspace has published to, or a forgotten one of the same name.
+
+    Raises:
+        BadInput: names the workspace.
+    """
+    if tip is None or contains(source.repo, lineage.base, tip):
+        return
+    commit = source.repo[tip].peel(pygit2.Commit)
+    found = of_commit(commit)
+    if found is None or lineage.number_of(commit):
+        return
+    which = "another" if found.workspace != lineage.workspace else "a forgotten"
+    reason = f"{branch!a} holds the changes of {which} workspace {found.workspace!a}"
+    raise BadInput("branch", reason, "Choose another branch, or delete this one")

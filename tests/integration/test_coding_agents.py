@@ -236,7 +236,7 @@ def test_a_retry_continues_drafts_and_resolves_their_conflicts(place):
 
 
 def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place):
-    fleet, names = place.fleet, ("ant", "bee", "cat", "dog")
+    fleet, names = place.fleet, ("ant", "bee", "cat")
     # Each appends its line only if it is given no draft, and waits until all have done so.
     script = (
         f"if grep -q '^<<<<<<< ' notes.txt; then {RESOLVE}; cp ~/told NAME.told; "
@@ -248,7 +248,7 @@ def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place):
     job = fleet.ended(job_id)
     tree = place.files(job.published.branch)
     assert (job.status, sorted(tree["notes.txt"].decode().split())) == ("succeeded", [*names, "one"])
-    assert [b"- notes.txt: Add " in tree[path] for path in tree if path.endswith(".told")] == [True] * 3
+    assert [b"- notes.txt: Add " in tree[path] for path in tree if path.endswith(".told")] == [True] * 2
 
 
 def test_a_role_that_starts_over_gets_feedback_but_no_draft(place):

@@ -25,7 +25,9 @@ from codeconvoy.schemas.budget import has_cap, of_budget
 from codeconvoy.schemas.delay_causes import cause_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_preflight import is_preflight, preflight_of
 from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.git.source import Remote, locate
 
@@ -111,6 +113,8 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "goal": job.spec.goal if job.spec else "",
         "repository": job.spec.repository if job.spec else "",
         "workspace": job.spec.workspace if job.spec else "",
+        "directory": job.spec.directory if job.spec else "",
+        "preflight": preflight_of(job),
         "submitted_at": job.submitted_at,
         "updated_at": job.updated_at,
         "elapsed_seconds": elapsed_seconds(job, now),
@@ -147,6 +151,7 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
     for task_id, state in after.tasks.items():
         old = before.tasks.get(task_id) if before else None
+        yield from _preflight_changes(old, state)
         yield from _task_changes(old, state)
     yield from _delays(before, after)
     known = open_conflicts(before) if before else {}
@@ -161,8 +166,18 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
         yield f"job {after.status}" + (f": {_short(after.reason)}" if after.reason else "")
 
 
+def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
+    if not is_preflight(new.task.work):
+        return
+    if old is None:
+        yield "preflight: trying the job's commands before any agent starts"
+    if isinstance(new.result, Checked) and (old is None or old.result is None):
+        yield f"preflight: {_short(new.result.reason)}"
+
+
 def _task_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
-    if new.task.role in (GIT_ROLE, MERGE_ROLE) and new.status is TaskStatus.DONE:
+    is_quiet = new.task.role in (GIT_ROLE, MERGE_ROLE) or is_preflight(new.task.work)
+    if is_quiet and new.status is TaskStatus.DONE:
         return
     what = f"{new.task.role} {plain(subject_of(new.task))}".rstrip()
     if old is not None and new.task.round > old.task.round:
@@ -284,6 +299,7 @@ def summary(job: JobState, now: int, directory: str = "") -> Iterator[tuple[str,
     yield "job", job.job_id
     yield "status", str(job.status)
     yield "reason", plain(job.reason)
+    yield from _commands(job)
     yield from _results(job)
     for state in job.tasks.values():
         if answer := answer_of(state):
@@ -319,6 +335,19 @@ def _git_commands(repository: str, base: str, branch: str, directory: str) -> It
         git = f"git -C {shlex.quote(str(where.path))}"
     yield f"{git} log --stat {base}..{tip}"
     yield f"{git} diff {base}..{tip}"
+
+
+def _commands(job: JobState) -> Iterator[tuple[str, str]]:
+    """Yield what the preflight has found, and how to look into a failed command."""
+    found, has_failed = preflight_of(job), job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
+    if found is not None and not found.executed:
+        yield "preflight", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
+    elif found is not None and not found.passed:
+        yield "preflight", plain(found.reason)
+        if has_failed and found.remedy:
+            yield "", plain(found.remedy)
+    if has_failed and job.imported and job.spec and (job.spec.prepare or job.spec.check):
+        yield "output", f"`convoy output {job.job_id[:SHORT_ID]}` prints all output of prepare and the check"
 
 
 def _results(job: JobState) -> Iterator[tuple[str, str]]:

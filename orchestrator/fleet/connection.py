@@ -232,6 +232,7 @@ async def connect(
         cache=settings.cache,
         unsandboxed=settings.unsandboxed,
         own_machine=settings.own_machine,
+        sandbox=settings.sandbox,
         servers=hosts_of(found.kafka, found.redis),
         redact=redactor_of(settings, roles, environment, found.redis),
         keep=Keep(settings.keep_prompts_seconds, settings.keep_prompts_megabytes),

@@ -2,11 +2,12 @@
 
 import time
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from redis.asyncio import Redis
 
+from codeconvoy.orchestrator.fleet.settings import SandboxSettings
 from codeconvoy.schemas.codec import Codec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_state import SERVICE_ROLES
@@ -65,7 +66,8 @@ class Fleet:
     servers: tuple[str, ...] = ()
     """Hosts of the broker and of Redis."""
     own_machine: bool = False
-    """Workers follow their user's PATH and personal settings."""
+    """Workers follow their user's personal settings."""
+    sandbox: SandboxSettings = field(default_factory=SandboxSettings)
 
     def store(self, name: str) -> RedisStore:
         """Where the fold engine of this name keeps its states."""

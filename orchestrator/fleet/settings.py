@@ -5,16 +5,20 @@ message or a traceback of ours.
 """
 
 import os
+import re
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import AliasChoices, BeforeValidator, Field, SecretStr, ValidationError
-from pydantic_settings import BaseSettings, SettingsConfigDict
+from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, SecretStr, ValidationError
+from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
+from codeconvoy.workers.sandbox.limits import PREPARED_MEGABYTES
+from codeconvoy.workers.toolchains.mirrors import Origin
 
 ENV_PREFIX = "CONVOY_"
 DATA_NAME = ".convoy"
@@ -39,6 +43,49 @@ def _vendor(name: str) -> AliasChoices:
 def _unless_kubernetes(port: object) -> object:
     """Kubernetes sets CONVOY_METRICS_PORT=tcp://… in each pod beside a Service named convoy-metrics."""
     return 0 if str(port).startswith("tcp://") else port
+
+
+def _split_at(separators: str) -> BeforeValidator:
+    """Read a list from a variable."""
+
+    def split(value: object) -> object:
+        return (
+            [one.strip() for one in re.split(f"[{separators}]", value) if one.strip()]
+            if isinstance(value, str)
+            else value
+        )
+
+    return BeforeValidator(split)
+
+
+def _check_shown_path(given: str) -> str:
+    path = os.path.normpath(os.path.expanduser(given))
+    if not os.path.isabs(path) or path.rstrip("/") in ("", "/tmp", "/home", "/etc", "/proc", "/dev", "/sys"):
+        raise ValueError(f"{given!r} must be an absolute path, and no directory that a sandbox has itself")
+    return path
+
+
+def _check_url(url: str) -> str:
+    try:
+        Origin.of(url)
+    except ValueError:  # its message may quote a part of a password
+        raise ValueError("each entry must be a URL of HTTP or HTTPS") from None
+    return url
+
+
+_ShownPath = Annotated[str, AfterValidator(_check_shown_path)]
+_Variable = Annotated[str, Field(pattern=r"\A[A-Za-z_]\w*(=.*)?\z")]
+_Url = Annotated[str, AfterValidator(_check_url)]
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class SandboxSettings:
+    """The settings that add to what sandboxes see and keep. See the fields of `Settings`."""
+
+    paths: tuple[str, ...] = ()
+    variables: tuple[str, ...] = ()
+    mirrors: tuple[str, ...] = ()
+    prepared_megabytes: int = PREPARED_MEGABYTES
 
 
 class Settings(BaseSettings):
@@ -84,8 +131,16 @@ class Settings(BaseSettings):
     """Of Redis that it may take, the oldest goes first."""
     unsandboxed: bool = False
     """Of the runner: run agents' tests also if there is no sandbox, or one of its limits can't be set."""
+    sandbox_paths: Annotated[tuple[_ShownPath, ...], NoDecode, _split_at(":,")] = ()
+    """Further files and directories that sandboxes show, read-only."""
+    sandbox_variables: Annotated[tuple[_Variable, ...], NoDecode, _split_at(",")] = Field((), repr=False)
+    """Further variables for sandboxes: NAME passes on the worker's value, NAME=VALUE sets one."""
+    sandbox_mirrors: Annotated[tuple[_Url, ...], NoDecode, _split_at(", ")] = Field((), repr=False)
+    """Further package repositories that `prepare` may reach. A login in a URL stays with the worker."""
+    prepared_megabytes: Annotated[int, Field(ge=1)] = PREPARED_MEGABYTES
+    """The size limit of all stored results of `prepare`. The least recently used are removed first."""
     own_machine: bool = False
-    """The worker runs on its user's own machine, and follows that user's PATH and personal settings."""
+    """The worker runs on its user's own machine, and follows that user's personal settings."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     otel_endpoint: Annotated[str, Field(pattern=r"\A(https?://\S+)?\z", repr=False)] = ""
     """URL of an OpenTelemetry collector that takes OTLP over HTTP; empty: no spans are told."""
@@ -103,6 +158,13 @@ class Settings(BaseSettings):
     google_gemini_base_url: str = Field("", validation_alias=_vendor("GOOGLE_GEMINI_BASE_URL"))
     gemini_api_key: SecretStr | None = Field(None, validation_alias=_vendor("GEMINI_API_KEY"))
     """For Gemini CLI."""
+
+    @property
+    def sandbox(self) -> SandboxSettings:
+        """The settings for sandboxes."""
+        return SandboxSettings(
+            self.sandbox_paths, self.sandbox_variables, self.sandbox_mirrors, self.prepared_megabytes
+        )
 
     @property
     def model_keys(self) -> Mapping[str, SecretStr | None]:

@@ -1,9 +1,11 @@
 """Makes the handler of a worker: the executor of its role, in what all tasks have in common."""
 
+from codeconvoy.orchestrator.fleet.sandboxes import preparations_of
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
@@ -29,7 +31,7 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
     if role == MERGE_ROLE:
         return parts.handler(MergeTasks(parts.files, parts.records))
     assert role == RUNNER_ROLE, role
-    runner = RunnerTasks(parts.files, parts.agent_id, parts.servers, unsandboxed=parts.unsandboxed)
+    runner = RunnerTasks(parts.files, parts.agent_id, _preparations(parts))
     return parts.handler(runner)
 
 
@@ -67,10 +69,12 @@ def _coding_agent_handler(
         program, role.prompt, parts.workspaces, parts.writer, activities, parts.agent_id, parts.redact
     )
     proxy = ModelProxy(program.model, agent_access(role, credentials), chain)
-    tasks = CodingAgentTasks(
-        tools, parts.files, proxy, parts.records, parts.servers, unsandboxed=parts.unsandboxed
-    )
+    tasks = CodingAgentTasks(tools, parts.files, proxy, parts.records, _preparations(parts))
     return parts.handler(tasks)
+
+
+def _preparations(parts: WorkerParts) -> Preparations:
+    return preparations_of(parts.sandbox, parts.cache, parts.servers, unsandboxed=parts.unsandboxed)
 
 
 def _mapper(parts: WorkerParts, role: Role) -> Mapper | None:

@@ -11,6 +11,7 @@ from typing import Self
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import SandboxSettings
 from codeconvoy.schemas.codec import Codec
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Producer, Reader
@@ -52,7 +53,8 @@ class WorkerParts:
     unsandboxed: bool = False
     """True: tests and agents are run also without a sandbox, or without one of its limits."""
     own_machine: bool = False
-    """The worker follows its user's PATH and personal settings."""
+    """The worker follows its user's personal settings."""
+    sandbox: SandboxSettings = field(default_factory=SandboxSettings)
     servers: tuple[str, ...] = ()
     """Hosts of the fleet's broker and Redis: agents never reach them."""
     waiters: ChangeWaiters = field(default_factory=ChangeWaiters)
@@ -81,6 +83,7 @@ class WorkerParts:
             tracing=fleet.tracing,
             unsandboxed=fleet.unsandboxed,
             own_machine=fleet.own_machine,
+            sandbox=fleet.sandbox,
             servers=fleet.servers,
             waiters=waiters or ChangeWaiters(),
         )

@@ -23,11 +23,13 @@ from codeconvoy.orchestrator.fleet.connection import (
     redactor_of,
     roles_of,
 )
+from codeconvoy.orchestrator.fleet.sandboxes import toolchains_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.operations.broker_health import look_at_broker
 from codeconvoy.orchestrator.operations.findings import Finding, Grade, bad, good
 from codeconvoy.orchestrator.operations.model_health import call_models, look_at_models
 from codeconvoy.orchestrator.operations.redis_health import look_at_redis
+from codeconvoy.orchestrator.operations.sandbox_view import describe_view
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.roles.factory import check_role
@@ -69,6 +71,7 @@ async def examine(
         found.append(await look_at_redis(connection.redis, connection.prefix))
     found += [finding async for finding in _roles(settings, environment, connection, calls_models)]
     found += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
+    found += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
     found.append(_cache(settings.cache))
     redact = find_redactor(environment)
     return [replace(each, says=redact(each.says), remedy=redact(each.remedy)) for each in found]

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.sandbox import forwarding
-from codeconvoy.workers.sandbox.forwarding import Forwarding, choose_address, is_public
+from codeconvoy.workers.sandbox import addresses, web_proxy
+from codeconvoy.workers.sandbox.addresses import choose_address, is_public
+from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
 
@@ -47,7 +48,7 @@ def ports():
 
 def test_the_fleets_broker_and_redis_are_out_of_reach(ports, monkeypatch) -> None:
     # Their addresses alone must be enough to refuse them.
-    monkeypatch.setattr(forwarding, "WEB_PORTS", range(65536))
+    monkeypatch.setattr(addresses, "WEB_PORTS", range(65536))
     argv = [sys.executable, "-c", CONNECT, json.dumps([LOOPBACK, ports])]
     control = subprocess.run(argv, capture_output=True, text=True, env={})
     assert all(f"127.0.0.1:{port}" in control.stdout for port in ports), control
@@ -71,10 +72,10 @@ def test_two_ways_lead_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
         writer.write(b"hello " + await reader.read())  # until the other side has ended
         writer.close()
 
-    async def permitted(host: str, port: int, refused: Sequence[str]) -> str | None:
+    async def permitted(host: str, port: int, refused: Sequence[str], by_proxy: bool) -> str | None:
         return "127.0.0.1" if host == "example.org" else None
 
-    monkeypatch.setattr(forwarding, "permitted_address", permitted)
+    monkeypatch.setattr(web_proxy, "permitted_address", permitted)
     talk = """
 import os, socket, sys
 from urllib.parse import urlsplit

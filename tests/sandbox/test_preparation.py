@@ -1,124 +1,148 @@
-"""What a job's `prepare` command makes: once for its lock files, in every checkout, and shared by none."""
+"""The result of `prepare`: in every sandbox, private to each, and never stale."""
 
 import asyncio
 import os
 import shutil
-from pathlib import Path
+import sys
+from functools import partial
 
 import pytest
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.checkouts import preparation
-from codeconvoy.workers.checkouts.preparation import Preparations, Prepared
-from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.checkouts import prepared, prepared_cache
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.namespaces import Namespaces
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
-from tests.support.checkout_world import CheckoutWorld
+from tests.support.preparing import Project, plant
 
-FILES = {"uv.lock": b"1\n", "a.py": b"a = 1\n", ".gitignore": b"deps/\n*.so\n"}
-COMMAND = "mkdir -p lib/deps/bin; cd lib/deps; date +%N > made; cp ../../uv.lock bin; touch ../../b.so"
-
-
-class Preparing:
-    """Prepares the newest snapshot of a workspace."""
-
-    def __init__(self, root: Path) -> None:
-        self.world = CheckoutWorld(root, FILES)
-        self.snapshots = Snapshots(FileReader(self.world.world.log, self.world.world.cache))
-        self.preparations = Preparations(root, ())
-        self.directory = root / "prepared"
-
-    async def tree(self) -> SnapshotTree:
-        return await self.snapshots.read("w", self.world.world.log.workspace.changes)
-
-    async def get(self, command: str = COMMAND) -> Prepared:
-        return await self.preparations.get(command, await self.tree())
-
-    async def run(self, prepared: Prepared, *scripts: str) -> list[bytes]:
-        """What scripts print, one after the other in one sandbox."""
-        printed: list[bytes] = []
-        async with await open_sandbox(Limits()) as sandbox:
-            (await self.tree()).write(sandbox.checkout)
-            prepared.write_files(sandbox.checkout)
-            for script in scripts:
-                session = await sandbox.start(["/bin/sh", "-c", script], layers=prepared.layers)
-                printed += [line async for line in session.lines()]
-                assert await session.wait() == 0, session.errors()
-        return printed
+FILES = {"uv.lock": b"1\n", "src/a.py": b"good\n", "b.py": b"b\n", ".gitignore": b"deps/\n*.so\n"}
+COMMAND = "mkdir -p deps/bin src/deps ~/go; date +%N | tee deps/made ~/go/mod src/deps/x; cp uv.lock deps/bin"
+RENAME = f"{sys.executable} -c 'import os, sys; os.rename(*sys.argv[1:])'"
 
 
 @pytest.fixture
-def preparing(tmp_path: Path) -> Preparing:
-    return Preparing(tmp_path)
+def project(tmp_path):
+    return Project(tmp_path, FILES)
 
 
-def made(prepared: Prepared) -> str:
-    return (prepared.layers["lib/deps"] / "made").read_text()
+@pytest.fixture(params=["copied", "shared", "without overlayfs"])
+def any_size(request, monkeypatch):
+    if request.param != "copied":
+        monkeypatch.setattr(prepared, "SHARED_FROM_BYTES", 0)
+    if request.param == "without overlayfs":
+        monkeypatch.setattr(Namespaces, "add_layers", lambda *_: False)
 
 
-def test_a_command_runs_once_for_its_lock_files(preparing: Preparing) -> None:
-    async def check() -> None:
-        first, second = await asyncio.gather(preparing.get(), preparing.get())
-        preparing.world.world.edit({"a.py": b"a = 2\n"})
-        assert made(first) == made(second) == made(await preparing.get())
-        preparing.world.world.edit({"uv.lock": b"2\n"})
-        assert made(first) != made(await preparing.get())
-
-    asyncio.run(check())
+def stored(project):
+    return os.listdir(project.root / "prepared")
 
 
-def test_each_sandbox_changes_its_own(preparing: Preparing) -> None:
-    async def check() -> None:
-        prepared = await preparing.get()
-        change = "cd lib/deps; cat bin/uv.lock; echo x > made; rm bin/uv.lock; echo y > new"
-        look = "cat lib/deps/made lib/deps/new; echo * lib/deps/* lib/deps/bin/*"
-        printed = await preparing.run(prepared, change, look)
-        files = b"a.py b.so lib uv.lock lib/deps/bin lib/deps/made lib/deps/new lib/deps/bin/*"
-        assert printed == [b"1", b"x", b"y", files]
-        assert (await preparing.run(prepared, "cat lib/deps/bin/uv.lock")) == [b"1"]
-        # A link in the place of the directory leads nowhere.
-        moved = await preparing.run(prepared, "mv lib x; ln -s /usr lib", "cat lib/deps/bin/uv.lock")
-        assert moved == [b"1"]
+def test_a_command_runs_once_for_what_it_has_read(project):
+    async def twice(tree):
+        return await asyncio.gather(*(project.preparations.get(COMMAND, tree) for _ in range(2)))
 
-    asyncio.run(check())
+    first, second = asyncio.run(twice(project.tree()))
+    project.world.edit({"src/a.py": b"other\n"})
+    assert first == second == project.prepare(COMMAND)
+    project.world.edit({"uv.lock": b"2\n"})
+    assert project.check("cat deps/bin/uv.lock", COMMAND) == "2"
 
 
-def test_a_command_that_fails_leaves_nothing(preparing: Preparing) -> None:
+@pytest.mark.parametrize(
+    ("build", "path"),
+    [
+        ("cp src/a.py ~/out", "src/a.py"),
+        ("ln src/a.py x.so; ln -sf $PWD/x.so ~/out", "src/a.py"),
+        ("git show HEAD:src/a.py > ~/out", "src/a.py"),
+        ("[ ~/out -nt src/a.py ] || cp src/a.py ~/out", "src/a.py"),
+        ("cat src/* | tail -1 > ~/out", "src/new.py"),
+        ("{ [ -e flag ] && echo oops || echo good; } > ~/out", "flag"),
+    ],
+)
+def test_a_check_never_sees_a_stale_build(project, build, path):
+    assert project.check("cat ~/out", build) == "good"
+    project.world.edit({path: b"oops\n"})
+    assert project.check("cat ~/out", build) == "oops"
+
+
+def test_a_check_sees_all_that_the_command_has_done_to_the_checkout(project):
+    command = "echo made > unignored; echo 2 >> uv.lock; rm b.py; ln -s unignored link"
+    assert project.check("cat link uv.lock; test ! -e b.py", command).split() == ["made", "1", "2"]
+
+
+def test_a_new_run_begins_with_the_caches_of_the_base_and_of_no_other_agent(project, any_size):
+    command = "mkdir -p ~/cache; echo x > ~/cache/$(cat uv.lock)"
+    base = project.tree()
+    assert project.check("ls ~/cache", command) == "1"
+    for version in "23":
+        edited = base.with_file("uv.lock", version.encode())
+        assert project.check("ls ~/cache", command, edited).split() == ["1", version]
+    assert project.check("ls ~/cache", command) == "1"
+    assert {path.stat().st_nlink for path in project.root.glob("prepared/**/cache/1")} == {3}
+
+
+def test_each_sandbox_may_move_and_remove_its_own(project, any_size):
+    before = project.check("cat deps/made ~/go/mod", COMMAND)
+    script = f"""set -e; {RENAME} deps/made moved; mv deps/bin bin; git mv src lib; echo x > ~/go/mod
+        rm -rf deps; mkdir deps; ls -A deps; cat bin/uv.lock; cmp moved lib/deps/x"""
+    assert project.check(script, COMMAND) == "1"
+    assert project.check("cat deps/made ~/go/mod", COMMAND) == before
+
+
+def test_an_agent_is_followed_as_without_prepared_files(project, any_size):
+    result = project.prepare(f"{COMMAND}; touch left changed added; echo more >> uv.lock")
+    number = project.world.log.workspace.changes
+    project.world.edit({"src/a.py": b"newer\n"})
+
+    async def work():
+        async with await open_sandbox(Limits()) as sandbox:
+            checkouts = Checkouts(FileReader(project.world.log, project.world.cache))
+            checkout = await checkouts.open("w", sandbox.checkout, number)
+            await checkout.add_generated(partial(result.install, sandbox))
+            assert (await checkout.move_to(number + 1)).updated == ("src/a.py",)
+            script = "cat b.py left deps/made ~/go/mod; echo x | tee -a changed src/a.py; git add added"
+            session = await sandbox.start(["sh", "-ec", script], read_only=checkout.tree.shared)
+            assert await session.wait() == 0, session.errors()
+            return await checkout.collect()
+
+    collected = asyncio.run(work())
+    assert {edit.path for edit in collected.edits} == {"changed", "added", "src/a.py"}
+    assert list(collected.reads) == ["b.py"]
+
+
+def test_symlinks_in_a_result_lead_the_worker_nowhere(project):
+    plant(project.home, {".config/pip/pip.conf": "[global]\ntimeout=1", "private/secret": "canary"})
+    project.use()
+    command = f"rm -r src ~/.config; ln -s {project.home}/private src; ln -s {project.home}/private ~/.config"
+    assert "canary" not in project.check("cat src/* ~/.config/*; true", command)
+    assert os.listdir(project.home / "private") == ["secret"]
+
+
+def test_a_command_that_fails_leaves_nothing(project):
     with pytest.raises(AgentError, match="status 3: no such package"):
-        asyncio.run(preparing.get("mkdir deps; echo no such package; exit 3"))
-    assert os.listdir(preparing.directory) == []
+        project.prepare("mkdir deps; echo no such package; exit 3")
+    assert stored(project) == []
 
 
-def test_what_is_half_removed_is_made_again(preparing: Preparing, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(preparation, "KEPT", 1)
-    first, second = "mkdir deps; echo 1 > deps/x", "mkdir deps; echo 2 > deps/x"
-
-    def remove_some(path: Path) -> None:
-        """As `remove_tree` does if its time is up."""
-        shutil.rmtree(path / "files/deps", ignore_errors=True)
-
-    async def check() -> None:
-        await preparing.get(first)
-        with monkeypatch.context() as patched:
-            patched.setattr(preparation, "remove_tree", remove_some)
-            await preparing.get(second)
-        assert ((await preparing.get(first)).layers["deps"] / "x").read_text() == "1\n"
-        assert len(os.listdir(preparing.directory)) == 1, "the rest is removed the next time"
-
-    asyncio.run(check())
+def test_what_is_half_removed_is_made_again(project, monkeypatch):
+    monkeypatch.setattr(prepared_cache, "KEPT", 1)
+    project.prepare("echo 1 > x.so")
+    with monkeypatch.context() as patched:
+        patched.setattr(prepared_cache, "remove_tree", lambda path: shutil.rmtree(path / prepared.COPIES))
+        project.prepare("echo 2 > x.so")
+    assert project.check("cat x.so", "echo 1 > x.so") == "1"
+    assert len(stored(project)) == 1, "the rest is removed the next time"
 
 
-def test_only_the_last_ones_and_those_in_use_are_kept(
-    preparing: Preparing, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(preparation, "KEPT", 1)
-
-    async def check() -> None:
-        held = await preparing.get("mkdir deps; echo 0 > deps/x")
-        for number in (1, 2):
-            await preparing.get(f"mkdir deps; echo {number} > deps/x")
-        assert (held.layers["deps"] / "x").read_text() == "0\n"
-        assert len(os.listdir(preparing.directory)) == 2
-
-    asyncio.run(check())
+def test_the_cache_keeps_its_size_limit_and_what_is_in_use(project):
+    project.preparations = Preparations(project.root, (), megabytes=1)
+    plant(project.root, {"prepared/0123abcd/manifest.json": "{}"})  # of an earlier version
+    held = project.prepare("truncate -s 600k ~/0")
+    project.prepare("truncate -s 600k ~/1")
+    last = project.prepare("truncate -s 600k ~/2")
+    assert set(stored(project)) == {held.directory.name, last.directory.name}
+    with pytest.raises(AgentError, match=r"2 MB.*CONVOY_PREPARED_MEGABYTES"):
+        project.prepare("truncate -s 2M ~/large")

@@ -20,6 +20,7 @@ from codeconvoy.workers.roles.factory import coding_agent
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
+from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support import contexts
 
 KEYS = {"openai": "k", "anthropic": "k", "gemini": "k"}
@@ -172,7 +173,7 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
     none: Any = None
 
     async def run() -> Ended:
-        async with await open_sandbox(Limits()) as sandbox:
+        async with await open_sandbox(Limits(), toolchains=find_toolchains(os.environ)) as sandbox:
             work = AgentWork(
                 tools=Tools(coding_agent(own, KEYS)[0], "", none, none, none, "a"),
                 task=contexts.edit().task,
@@ -189,14 +190,3 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
 
     ended = asyncio.run(run())
     assert (ended.exit_code, ended.progress.step) == (0, str(agent)), ended.errors
-
-
-def test_a_program_is_checked_with_the_path_that_it_has_in_the_sandbox(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    (tmp_path / "bin").mkdir()
-    program(tmp_path / "bin", "echo --help").rename(tmp_path / "bin/some-node")
-    wrapper = program(tmp_path, "exec some-node")
-    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
-    with pytest.raises(BadInput, match="some-node: not found"):
-        check_program(coding_agent(role("codex", wrapper), KEYS)[0])

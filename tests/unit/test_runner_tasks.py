@@ -8,6 +8,7 @@ import pytest
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Work
+from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.tasks.runner_tasks import RunnerTasks, cause_in
 from tests.support.git_repos import repository
@@ -33,7 +34,7 @@ def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work) -> Proposed:
     world.edit(edits)
 
     async def go() -> Proposed:
-        runner = RunnerTasks(FileReader(world.log, world.cache), "runner/1", ())
+        runner = RunnerTasks(FileReader(world.log, world.cache), "runner/1", Preparations(world.cache, ()))
         try:
             return await runner.execute(a_task(work, path="test_a.py", after=1, role="runner"))
         finally:

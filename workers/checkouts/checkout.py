@@ -8,7 +8,7 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -123,6 +123,8 @@ class Checkout:
         self._index = IndexChanges(tree.committed)
         self._reads = Reads(are_recorded)
         self._reads.watch(written)
+        self._generated: dict[str, _Stamp] = {}
+        """Files that `prepare` has made and that git doesn't ignore."""
         self._replaced: dict[str, Replaced] = {}
         """Files that were replaced while the program worked, until it was seen to read them again."""
         time.sleep(_TICK_SECONDS)  # whatever is changed from now on has another time
@@ -177,6 +179,21 @@ class Checkout:
             if moved is not None:
                 return moved
         return Moved(self.snapshot)
+
+    async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:
+        """Let `write` add files that are no edits, unless the program changes them or adds them to git."""
+        before = await asyncio.to_thread(self._list)
+        await write()
+        after = (await asyncio.to_thread(self._list)).files
+        self._generated = {
+            path: _Stamp(after[path].st_ino, after[path].st_mtime_ns)
+            for path in after.keys() - before.files.keys()
+        }
+
+    def _is_generated(self, path: str, about: os.stat_result) -> bool:
+        return (
+            self._generated.get(path) == (about.st_ino, about.st_mtime_ns) and path not in self._index.added
+        )
 
     def recall_edits(self, edits: Collection[FileChange]) -> None:
         """Make the edits of another checkout here. They count even if git would ignore them."""
@@ -273,8 +290,9 @@ class Checkout:
                 if self._stamps.get(path) != (about.st_ino, about.st_ctime_ns)
             }
             reader = BlobReader(directory, self._tree, listing.files, touched)
+            own = [path for path in reader.paths if not self._is_generated(path, listing.files[path])]
             # New files come last: they may be many, and nobody's work.
-            for path in sorted(reader.paths, key=lambda path: (path not in self._tree.files, path)):
+            for path in sorted(own, key=lambda path: (path not in self._tree.files, path)):
                 about, known = listing.files[path], self._tree.files.get(listing.original(path))
                 limit = max(room, self._known_length(path, known))
                 content = reader.read(path, limit + 1)

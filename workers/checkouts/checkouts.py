@@ -22,7 +22,7 @@ class Checkouts:
 
     def __init__(self, files: FileReader) -> None:
         self._files = files
-        self._snapshots = Snapshots(files)
+        self.snapshots = Snapshots(files)
         self._writing = asyncio.Semaphore(_AT_ONCE)
 
     async def open(self, workspace: str, path: Path, number: int | None = None) -> Checkout:
@@ -41,7 +41,7 @@ class Checkouts:
         """
         if number is None:
             number = (await self._files.workspaces.snapshot(workspace, ())).number
-        return await self._write(workspace, path, await self._snapshots.read(workspace, number))
+        return await self._write(workspace, path, await self.snapshots.read(workspace, number))
 
     async def reopen(self, path: Path, left: StoredResult, number: int) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
@@ -68,7 +68,7 @@ class Checkouts:
         changes = await self._files.workspaces.changes(workspace, draft.snapshot, number)
         # A conflict is resolved in the same round, or by a person in a later one.
         has_landed = any(one.task_id == record.task_id and one.round >= record.round for one in changes)
-        tree = await self._snapshots.read(workspace, draft.snapshot)
+        tree = await self.snapshots.read(workspace, draft.snapshot)
         edits = [_change(edit, tree) for edit in draft.edits]
         checkout = await self._write(workspace, path, with_edits(tree, edits if has_landed else ()))
         if not has_landed:
@@ -83,7 +83,7 @@ class Checkouts:
         return checkout, {**dict.fromkeys(held, "it holds conflict markers"), **moved.conflicts}
 
     async def _write(self, workspace: str, path: Path, tree: SnapshotTree) -> Checkout:
-        newer = _Newer(self._files.workspaces, self._snapshots, workspace)
+        newer = _Newer(self._files.workspaces, self.snapshots, workspace)
         async with self._writing:
             return await asyncio.to_thread(Checkout, path, tree, newer)
 

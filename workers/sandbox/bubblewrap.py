@@ -1,12 +1,14 @@
 """Defines what a command sees in the sandbox: bubblewrap's arguments, and the environment."""
 
 import os
-import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from codeconvoy.workers.sandbox.host_view import HostView
 from codeconvoy.workers.sandbox.launcher import plan as places
 from codeconvoy.workers.sandbox.launcher.plan import STAGE
+from codeconvoy.workers.toolchains.programs import SYSTEM, matching
+from codeconvoy.workers.toolchains.toolchains import Toolchains
 
 LIBRARY_INSIDE = "/codeconvoy"
 """Where the reporter of tests is."""
@@ -20,21 +22,27 @@ _INSIDE = {
 ACCOUNTS: Mapping[str, str] = {
     "passwd": f"agent:x:{places.NOBODY}:{places.NOBODY}:agent:/home/agent:/bin/sh\n",
     "group": f"agent:x:{places.NOBODY}:\n",
-    "hosts": "127.0.0.1 localhost\n",
+    "hosts": f"127.0.0.1 localhost {os.uname().nodename}\n",
 }
 """Files of /etc: some programs don't start without a name of their user."""
-SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
-"""Directories of the host that every command sees."""
+EMPTY = "empty"
+"""The file of the library that is shown in place of a hidden one."""
 _SYSTEM_FILES = (
-    "/etc/ld.so.cache",
-    "/etc/alternatives",
-    "/etc/ssl/certs",
-    "/etc/ssl/openssl.cnf",
-    "/etc/pki/tls",
+    *("ld.so.cache", "alternatives", "os-release", "localtime", "timezone", "services", "protocols"),
+    *("mime.types", "fonts", "ssl/certs", "ssl/cert.pem", "ssl/openssl.cnf", "ca-certificates/extracted"),
+    *(
+        "pki/tls/certs",
+        "pki/tls/cert.pem",
+        "pki/tls/openssl.cnf",
+        "pki/ca-trust",
+        "pki/java",
+        "crypto-policies",
+    ),
+    *("java", "java*jdk*", "maven/m2.conf", "maven/logging", "maven/toolchains.xml", "m2.conf"),
 )
-
-_INSTALLED = ("bin", "lib", "lib64", "libexec", "include", "ssl", "opt", "Cellar")
-"""Directories of a prefix that hold programs and their files. The last two are Homebrew's."""
+"""What programs need of /etc. Maven's settings.xml is not among them: it may hold passwords."""
+_OFFLINE = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_offline": "true"}
+"""Without these, the tools fail on a request although their caches have everything."""
 
 
 def inside(directory: str, stage: str) -> str:
@@ -42,30 +50,39 @@ def inside(directory: str, stage: str) -> str:
     return _INSIDE[directory] if stage == STAGE else f"{stage}/{directory}"
 
 
-def clean_environment(stage: str) -> dict[str, str]:
-    """All that a command finds in its environment, unless it is given more: nothing of the worker's.
+def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str]) -> dict[str, str]:
+    """Return the whole environment of a command. Of the worker's it has only what the toolchains pass on.
 
     Args:
         stage: `STAGE`, or without a sandbox the directory that stands for it.
+        toolchains: the user's tools.
+        given: the variables of this command.
     """
+    home = inside(places.HOME, stage)
     return {
-        "PATH": f"{Path(sys.executable).parent}:/usr/local/bin:/usr/bin:/bin",
-        "HOME": inside(places.HOME, stage),
-        "TMPDIR": inside(places.TEMPORARY, stage),
+        "USER": "agent",
         "LANG": "C.UTF-8",
         "PYTHONDONTWRITEBYTECODE": "1",
+        "UV_LINK_MODE": "copy",  # home and checkout are separate mounts
+        **({} if "HTTPS_PROXY" in given or stage != STAGE else _OFFLINE),
+        **toolchains.environment(home),
+        "HOME": home,
+        "TMPDIR": inside(places.TEMPORARY, stage),
+        **given,
     }
 
 
-def bubblewrap_arguments(
-    program: str, read_only: Sequence[str], layers: Mapping[str, str], filter_descriptor: int, start: str = ""
-) -> list[str]:
+def system_files() -> list[str]:
+    """Return the files and directories of /etc that every sandbox shows."""
+    return [str(path) for path in matching(Path("/etc"), _SYSTEM_FILES)]
+
+
+def bubblewrap_arguments(program: str, view: HostView, filter_descriptor: int, start: str = "") -> list[str]:
     """bubblewrap's arguments, up to the command. All but the directories of `_INSIDE` is read-only.
 
     Args:
         program: the path of bubblewrap.
-        read_only: directories and files of the host, each at its own path.
-        layers: names of layered directories, by their path in the checkout.
+        view: what the command sees of the host.
         filter_descriptor: of the filter of system calls.
         start: the folder of the checkout that the command starts in.
     """
@@ -80,18 +97,28 @@ def bubblewrap_arguments(
             made += ["--symlink", os.readlink(name), name]
         else:
             made += ["--ro-bind-try", name, name]
-    for name in _SYSTEM_FILES:
+    for name in system_files():
         made += ["--ro-bind-try", name, name]
     for name in ACCOUNTS:
         made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
     made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
     for directory in (places.TEMPORARY, places.HOME, places.CHECKOUT):
         made += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
-    for number, name in enumerate(read_only):  # after /tmp, where they may be
-        made += ["--ro-bind", f"{STAGE}/{places.READ_ONLY}/{number}", name]
-    for path, name in layers.items():
-        made += ["--bind", f"{STAGE}/{places.READ_ONLY}/{name}", f"{_INSIDE[places.CHECKOUT]}/{path}"]
+    made += _host_arguments(view)  # after /tmp, where its paths may be
     return [*made, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
+
+
+def _host_arguments(view: HostView) -> Iterator[str]:
+    if view.project:
+        yield from ("--tmpfs", view.project)
+    for number, name in enumerate(view.read_only):
+        yield from ("--ro-bind", f"{STAGE}/{places.READ_ONLY}/{number}", name)
+    for name in view.hidden:
+        yield from ("--ro-bind", f"{STAGE}/{places.LIBRARY}/{EMPTY}", name)
+    for name in view.links:
+        yield from ("--symlink", f"{_INSIDE[places.CHECKOUT]}/{name}", f"{view.project}/{name}")
+    if view.project:
+        yield from ("--remount-ro", view.project)
 
 
 def _hidden_in_proc() -> Iterator[str]:
@@ -100,27 +127,11 @@ def _hidden_in_proc() -> Iterator[str]:
     It belongs to the host's root. That is who the command still is, without any privilege, if the worker
     runs as root and may not change its user.
     """
-    for name in ("bus", "fs", "irq", "sys"):
-        yield from ("--ro-bind-try", f"/proc/{name}", f"/proc/{name}")
-    files = (entry for entry in os.scandir("/proc") if entry.is_file(follow_symlinks=False))
-    for file in files:
-        if not file.stat().st_mode & 0o044:
-            yield from ("--ro-bind", "/dev/null", file.path)
-
-
-def directories_of(prefix: Path) -> tuple[Path, ...]:
-    """What programs need of the prefix that they are installed to. The rest may be their user's: `~/.local`
-    also holds the keys of other programs."""
-    if (prefix / "pyvenv.cfg").exists():
-        return (prefix,)
-    return tuple(path for name in _INSTALLED if (path := prefix / name).is_dir())
-
-
-def interpreter_directories() -> tuple[str, ...]:
-    """The directories of the interpreter and its virtual environment that are not below /usr."""
-    prefixes = {sys.prefix, sys.exec_prefix, sys.base_prefix, sys.base_exec_prefix}
-    prefixes |= {os.path.realpath(prefix) for prefix in prefixes}
-    # A prefix of "/" would be the whole host; what is outside of it is not found, and nothing runs.
-    outside = (Path(prefix) for prefix in prefixes if not Path(prefix).is_relative_to("/usr"))
-    found = [path for prefix in outside if len(prefix.parts) > 1 for path in directories_of(prefix)]
-    return tuple(sorted(map(str, found)))
+    for entry in os.scandir("/proc"):
+        if entry.name.isdigit() or entry.is_symlink():  # the sandbox has its own
+            continue
+        mode = entry.stat().st_mode
+        if entry.is_file() and not mode & 0o044:
+            yield from ("--ro-bind", "/dev/null", entry.path)
+        elif mode & 0o222 or (entry.is_dir() and entry.name != "sysvipc"):
+            yield from ("--ro-bind-try", entry.path, entry.path)

@@ -4,9 +4,8 @@ import asyncio
 import fcntl
 import os
 import shlex
-import shutil
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -14,11 +13,12 @@ from codeconvoy.schemas.errors import Unavailable, Unlimited
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.sandbox import reporter, sandbox
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.launcher.plan import LIBRARY, NOBODY
+from codeconvoy.workers.sandbox.launcher.plan import LIBRARY
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.report import TestReport, read_report
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.sandbox.session import Session
+from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 MAX_REPORT_BYTES = 1024**2
 """Of all reports of tests: some 50,000 runs."""
@@ -45,11 +45,12 @@ class CommandOutcome:
 
 async def run(
     command: Sequence[str] | str,
-    fill: Callable[[Path], None],
+    fill: Callable[[Path], object],
     limits: Limits,
     *,
     read_only: Sequence[str] = (),
-    layers: Mapping[str, Path] | None = None,
+    install: Callable[[Sandbox], Awaitable[None]] | None = None,
+    toolchains: Toolchains = SYSTEM_ONLY,
     unsandboxed: bool = False,
     tests: bool = True,
     directory: str = "",
@@ -63,7 +64,8 @@ async def run(
         fill: writes the checkout to the directory that it is given.
         limits: what the command may use; at the time limit all of its processes are killed.
         read_only: directories of the host that it may read.
-        layers: directories of the host that it finds in its checkout, see `Sandbox.start`.
+        install: adds what `prepare` has made.
+        toolchains: the user's tools that the command finds.
         unsandboxed: run it even if the sandbox or one of its limits is unavailable.
         tests: the command's purpose is to run tests, so it has failed if none was reported as passed.
         directory: the folder of the checkout that the command starts in.
@@ -79,15 +81,16 @@ async def run(
             await asyncio.to_thread(sandbox.bubblewrap)
     except Unavailable as why:
         return not_executed(why)
-    async with await sandbox.open_sandbox(limits, unsandboxed=unsandboxed) as place:
-        await asyncio.to_thread(fill, place.checkout)
+    async with await sandbox.open_sandbox(limits, unsandboxed=unsandboxed, toolchains=toolchains) as place:
+        await place.in_thread(fill, place.checkout)
+        if install is not None:
+            await install(place)
         with _Report(place) as report:
             try:
                 session = await place.start(
                     argv,
                     report.environment,
                     read_only=read_only,
-                    layers=layers,
                     stderr=asyncio.subprocess.STDOUT,
                     directory=directory,
                     stdio=stdio,
@@ -126,17 +129,18 @@ class _Report:
 
     def __init__(self, place: Sandbox) -> None:
         library = place.root / LIBRARY
-        shutil.copyfile(reporter.__file__, library / "sitecustomize.py")
+        place.add_to_library("sitecustomize.py", Path(reporter.__file__).read_bytes())
         os.mkfifo(library / _REPORT, 0o600)
         self._pipe = os.open(library / _REPORT, os.O_RDWR | os.O_NONBLOCK)
         fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, MAX_REPORT_BYTES)
         # Write-only from now on: what was reported can't be read back, changed or removed.
         os.chmod(library / _REPORT, 0o200)
-        if place.is_walled and os.geteuid() == 0:
-            os.chown(library / _REPORT, NOBODY, NOBODY)
+        if (owner := place.home.stat()).st_uid != os.geteuid():
+            os.chown(library / _REPORT, owner.st_uid, owner.st_gid)
+        modules = filter(None, (place.library, place.toolchains.variables.get("PYTHONPATH")))
         self.environment = {
             "PYTHONHASHSEED": "0",
-            "PYTHONPATH": place.library,
+            "PYTHONPATH": ":".join(modules),
             reporter.PIPE: f"{place.library}/{_REPORT}",
         }
 

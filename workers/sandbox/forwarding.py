@@ -1,35 +1,27 @@
-"""Lets connections out of a sandbox: to one socket of the worker, and if allowed, to the internet.
+"""Lets connections out of a sandbox: to one socket of the worker, and if allowed, to the web.
 
-The worker accepts them on ports of the sandbox's own loopback, so nothing else runs inside. Who is in there
-can't reach the host's network: a connection to the internet is made here, for a name or address that is
-looked up and judged here.
+The worker accepts them on ports of the sandbox's own loopback, so nothing else runs inside, and no program
+in there reaches the host's network by itself.
 """
 
 import asyncio
 import contextlib
-import ipaddress
-import re
 import socket
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+import ssl
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
 from pathlib import Path
 
-import psutil
-
+from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates
 from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.sandbox.streams import Streams, join
+from codeconvoy.workers.sandbox.web_proxy import WebProxy
+from codeconvoy.workers.toolchains.toolchains import CERTIFICATE_VARIABLES
 
-CONNECT_SECONDS = 20.0
 MAX_HEADER_BYTES = 16 * 1024
-WEB_PORTS = (80, 443)
-"""What can be reached outside. Brokers and stores are elsewhere."""
-_CHUNK = 64 * 1024
-_CONNECT = re.compile(rb"CONNECT (\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+):([0-9]{1,5}) HTTP/1\.[01]\r\n")
-
-_GLOBAL_IPV6 = ipaddress.ip_network("2000::/3")
 _HERE = "127.0.0.1"
-
-_Address = ipaddress.IPv4Address | ipaddress.IPv6Address
-_Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-_Forward = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+_SOCKET_PORT, _PROXY_PORT = 61001, 61002
+"""Above the ports that the kernel gives to clients."""
 
 
 class Forwarding:
@@ -40,69 +32,80 @@ class Forwarding:
         self._sandbox = sandbox
         self._servers: list[asyncio.Server] = []
         self._connections: set[asyncio.Task[None]] = set()
+        self.failures: list[str] = []
+        """Why the first connections to the web were refused or failed, each with a remedy."""
 
     async def to_socket(self, path: Path) -> str:
         """Let programs reach a Unix socket of the worker. Returns its URL for them: `http://127.0.0.1:PORT`."""
 
-        async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            await _join(reader, writer, await asyncio.open_unix_connection(path))
+        async def forward(client: Streams) -> None:
+            await join(client, await asyncio.open_unix_connection(path))
 
-        return await self._serve(forward)
+        return f"http://{_HERE}:{await self._serve(forward, self._sandbox.listen(_SOCKET_PORT))}"
 
     async def to_internet(self, refused: Collection[str]) -> dict[str, str]:
-        """Let programs reach web servers of the internet, by HTTP's method CONNECT.
-
-        Private addresses and those of this machine are never reached.
+        """Let programs reach public web servers, and the mirrors of the worker's user.
 
         Args:
-            refused: hosts that are not reached either, such as the fleet's broker and Redis.
+            refused: hosts that are not reached even if they are public, such as the fleet's broker.
 
         Returns:
             The variables by which programs find the way.
         """
+        web = self._sandbox.toolchains.web
+        certificates = await asyncio.to_thread(Certificates, web)
+        proxy = WebProxy(web, certificates, refused, self.failures)
+        port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
+        # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
+        for origin in {one.origin.port: one.origin for one in web.mirrors if one.origin.is_local}.values():
+            is_decrypted = origin.scheme == "https" and web.has_login(origin)
+            context = certificates.as_server[origin.host] if is_decrypted else None
+            await self._serve(partial(proxy.serve_mirror, origin), self._sandbox.listen(origin.port), context)
+        return await asyncio.to_thread(self._variables, port, certificates)
 
-        async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            request = await reader.readuntil(b"\r\n\r\n")
-            asked = _CONNECT.match(request)
-            if asked is None:
-                writer.write(b"HTTP/1.1 405 Only CONNECT\r\nContent-Length: 0\r\n\r\n")
-                return
-            host, port = asked[1].decode().strip("[]"), int(asked[2])
-            address = await permitted_address(host, port, refused)
-            if address is None:
-                writer.write(b"HTTP/1.1 403 Not reachable from here\r\nContent-Length: 0\r\n\r\n")
-                return
-            try:
-                async with asyncio.timeout(CONNECT_SECONDS):
-                    outside = await asyncio.open_connection(address, port)
-            except OSError:
-                writer.write(b"HTTP/1.1 502 Can't connect\r\nContent-Length: 0\r\n\r\n")
-                return
-            writer.write(b"HTTP/1.1 200 Connected\r\n\r\n")
-            await _join(reader, writer, outside)
+    def _variables(self, port: int, certificates: Certificates) -> dict[str, str]:
+        """Return the variables that lead programs to the proxy and to the trusted certificates."""
+        sandbox, url = self._sandbox, f"http://{_HERE}:{port}"
+        variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost"}
+        variables |= {name.upper(): value for name, value in variables.items()}
+        if bundle := certificates.bundle():
+            variables |= dict.fromkeys(
+                CERTIFICATE_VARIABLES, sandbox.add_to_library("certificates.pem", bundle)
+            )
+        java = [f"-D{scheme}.proxyHost={_HERE} -D{scheme}.proxyPort={port}" for scheme in ("http", "https")]
+        java.append("-Daether.connector.http.useSystemProperties=true")  # Maven 3.9 ignores them otherwise
+        if certificates.as_server:
+            store = sandbox.add_to_library("certificates.p12", certificates.java_store())
+            java.append(
+                f"-Djavax.net.ssl.trustStore={store} -Djavax.net.ssl.trustStorePassword={JAVA_PASSWORD}"
+            )
+        own = sandbox.toolchains.variables.get("JAVA_TOOL_OPTIONS", "")
+        return {**variables, "JAVA_TOOL_OPTIONS": " ".join((own, *java)).strip()}
 
-        url = await self._serve(forward)
-        return {"HTTPS_PROXY": url, "https_proxy": url, "NO_PROXY": _HERE, "no_proxy": _HERE}
-
-    async def _serve(self, forward: _Forward) -> str:
-        """Serve connections to a port of the sandbox. Returns its URL, as programs see it."""
+    async def _serve(
+        self,
+        forward: Callable[[Streams], Awaitable[None]],
+        listener: socket.socket,
+        context: ssl.SSLContext | None = None,
+    ) -> int:
+        """Serve the connections to a port of the sandbox. Returns that port."""
 
         async def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             task = asyncio.current_task()
             assert task is not None
             self._connections.add(task)
             try:
-                # Whoever has connected finds out by the end of the connection.
+                # The client finds out by the end of its connection.
                 with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError):
-                    await forward(reader, writer)
+                    await forward((reader, writer))
             finally:
                 self._connections.discard(task)
                 writer.close()
 
-        listener = self._sandbox.listen()
-        port = listener.getsockname()[1]
-        self._servers.append(await asyncio.start_server(connected, sock=listener, limit=MAX_HEADER_BYTES))
-        return f"http://{_HERE}:{port}"
+        self._servers.append(
+            await asyncio.start_server(connected, sock=listener, limit=MAX_HEADER_BYTES, ssl=context)
+        )
+        return int(listener.getsockname()[1])
 
     async def close(self) -> None:
         """End all connections, and let no further one through."""
@@ -111,64 +114,3 @@ class Forwarding:
         for task in self._connections:
             task.cancel()
         await asyncio.gather(*self._connections, return_exceptions=True)
-
-
-async def _join(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, other: _Streams) -> None:
-    """Pass on all bytes between two connections, until both directions have ended."""
-    others_reader, others_writer = other
-    try:
-        async with asyncio.TaskGroup() as directions:
-            directions.create_task(_pass_on(reader, others_writer))
-            directions.create_task(_pass_on(others_reader, writer))
-    except* OSError:  # one side has gone: the other one is closed
-        pass
-    finally:
-        others_writer.close()
-
-
-async def _pass_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while chunk := await reader.read(_CHUNK):
-        writer.write(chunk)
-        await writer.drain()
-    writer.write_eof()
-
-
-async def permitted_address(host: str, port: int, refused: Collection[str]) -> str | None:
-    """The address to connect to for a program in a sandbox; None: it may not reach this host or port."""
-    if port not in WEB_PORTS:
-        return None
-    here = set(_own_addresses())
-    for name in refused:
-        with contextlib.suppress(OSError):  # it has no address now
-            here.update(await _look_up(name))
-    try:
-        found = await _look_up(host)
-    except OSError:
-        return None
-    return choose_address(found, here)
-
-
-def choose_address(found: Sequence[_Address], refused: Collection[_Address]) -> str | None:
-    """Return the first of a host's addresses that is public and not refused."""
-    return next((str(address) for address in found if is_public(address) and address not in refused), None)
-
-
-def is_public(address: _Address) -> bool:
-    """True if an address belongs to the internet, and to no network behind a router or gateway."""
-    if isinstance(address, ipaddress.IPv6Address):
-        # The others translate to IPv4, to any address of it.
-        return address in _GLOBAL_IPV6 and address.is_global and not (address.teredo or address.sixtofour)
-    return address.is_global and not address.is_multicast
-
-
-async def _look_up(host: str) -> Sequence[_Address]:
-    found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return [ipaddress.ip_address(str(address[0]).split("%")[0]) for *_, address in found]
-
-
-def _own_addresses() -> Iterator[_Address]:
-    """The internet addresses of this machine."""
-    for addresses in psutil.net_if_addrs().values():
-        for one in addresses:
-            if one.family in (socket.AF_INET, socket.AF_INET6):
-                yield ipaddress.ip_address(one.address.split("%")[0])

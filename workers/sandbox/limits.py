@@ -38,3 +38,15 @@ FOR_CHECKOUTS = Limits(
     descriptors=16_384,
 )
 """Of coding agents, and of the tests and checks that they run too: compilers and browsers need as much."""
+FOR_PREPARE = Limits(
+    wall_seconds=1800,
+    cpu_seconds=4 * 3600,
+    memory_bytes=16 * 1024**3,
+    disk_bytes=12 * 1024**3,
+    processes=2000,
+    files=1_000_000,
+    file_bytes=4 * 1024**3,
+    descriptors=16_384,
+)
+PREPARED_MEGABYTES = 20 * 1024
+"""The default size limit of all stored results of `prepare`."""

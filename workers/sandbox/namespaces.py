@@ -1,23 +1,29 @@
 """Opens the namespaces of a sandbox: a file system in memory, and a network with nothing but its loopback."""
 
 import asyncio
+import logging
 import os
 import socket
+import subprocess
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.sandbox.launcher.child import counts_processes_by_namespace
-from codeconvoy.workers.sandbox.launcher.plan import NOBODY, write_setting
+from codeconvoy.workers.sandbox.launcher.plan import NOBODY, SOCKETS, write_setting
 
 OPEN_SECONDS = 60.0
 """For the opener to answer: on a busy machine a process may wait for its turn."""
-_DESCRIPTORS = 6
+_DESCRIPTORS = 4 + SOCKETS
 _REMEDY = "See docs/security.md"
 IMPORT_LAUNCHER = "import sys; sys.path.append(sys.argv.pop(1)); from launcher import "
 """A module, since a script is compiled anew in each run; without the package, which is slow to import."""
 _START_OPENER = f"{IMPORT_LAUNCHER}opener; opener.main(sys.argv)"
+_START_LAYER = f"{IMPORT_LAUNCHER}layer; layer.main(sys.argv)"
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +35,30 @@ class Namespaces:
     root: int
     """Of the directory that holds all files."""
     listeners: list[socket.socket]
-    """They accept connections to ports of the sandbox's loopback."""
+    """Sockets of the sandbox's network that are not bound yet."""
     counts_processes: bool
     """True if the kernel limits the processes in there, whoever the worker is."""
+
+    def add_layers(self, directories: Sequence[Path]) -> bool:
+        """Put directories of the host beneath all files. Returns False if this kernel can't."""
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            passed = (theirs.fileno(), *self.spaces[:2])
+            argv = [sys.executable, "-I", "-S", "-c", _START_LAYER, str(Path(__file__).parent)]
+            argv += map(str, (*passed, *directories))
+            try:
+                done = subprocess.run(
+                    argv, capture_output=True, env={}, pass_fds=passed, timeout=OPEN_SECONDS
+                )
+            except subprocess.TimeoutExpired as error:
+                raise Unavailable("Sandbox", "mounting its prepared files has timed out", _REMEDY) from error
+            if done.returncode != 0:
+                logger.info("copying prepared files, since an overlay is unavailable: %r", done.stderr)
+                return False
+            _, [root], _, _ = socket.recv_fds(ours, 1, 1, socket.MSG_CMSG_CLOEXEC)
+        os.dup2(root, self.root, inheritable=False)  # paths that name the descriptor stay valid
+        os.close(root)
+        return True
 
     def close(self) -> None:
         """Close all descriptors."""
@@ -88,10 +115,10 @@ def _answer(opener: socket.socket, pid: int) -> Namespaces | None:
         raise Unavailable("Sandbox", f"its namespaces can't be made: {error}", _REMEDY) from error
     if len(descriptors) != _DESCRIPTORS:
         return None
-    root, *listening = descriptors[:3]
+    root, *listening = descriptors[3:]
     listeners = [socket.socket(fileno=descriptor) for descriptor in listening]
     counted = mapped and counts_processes_by_namespace(os.uname().release)
-    return Namespaces(tuple(descriptors[3:]), root, listeners, counted)
+    return Namespaces(tuple(descriptors[:3]), root, listeners, counted)
 
 
 def map_ids(pid: int) -> bool:

@@ -1,7 +1,7 @@
 """A place of its own for programs that nobody trusts: agents, and the tests that they write.
 
-A program in a sandbox sees a checkout, a home directory, the system's programs and what else it is given to
-read. It has no privileges, no environment but its own, and a network with nothing but itself and what
+A program in a sandbox sees a checkout, a home directory, the system's programs and the user's
+toolchains. It has no privileges, an environment of its own, and a network with nothing but itself and what
 `forwarding` lets through. What it writes is in one limited file system in memory. If the sandbox or one of
 the limits is unavailable, nothing runs, unless the worker was started to allow that. docs/security.md
 describes what is trusted and what is not.
@@ -17,33 +17,39 @@ import resource
 import shutil
 import socket
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from hashlib import sha256
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any, TypeVar, TypeVarTuple
 
 from codeconvoy.schemas.errors import Unavailable, Unlimited
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
     ACCOUNTS,
+    EMPTY,
     LIBRARY_INSIDE,
     bubblewrap_arguments,
-    clean_environment,
-    interpreter_directories,
+    environment_of,
+    inside,
 )
 from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.host_view import view_of
 from codeconvoy.workers.sandbox.launcher import plan as places
 from codeconvoy.workers.sandbox.launcher.plan import STAGE, WRITABLE, LaunchPlan
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.namespaces import IMPORT_LAUNCHER, Namespaces, open_namespaces
-from codeconvoy.workers.sandbox.scratch import ScratchDirectory, copy_tree
+from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.sandbox.session import PipeEnd, Session
+from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 _PROBE_SECONDS = 120.0
 _REMEDY = "See docs/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
 _OVERHEAD = 4
 """Processes of the sandbox itself, which the limit must not count."""
 _START_LAUNCHER = f"{IMPORT_LAUNCHER}main; main.main(sys.argv)"
+
+_T = TypeVar("_T")
+_Arguments = TypeVarTuple("_Arguments")
 
 
 @functools.cache
@@ -86,7 +92,6 @@ class _Command:
     environment: Mapping[str, str]
     stderr: int
     read_only: Sequence[str] = ()
-    layers: Mapping[str, str] = field(default_factory=dict)
     descriptors: Sequence[int] = ()
     directory: str = ""
     stdio: Stdio | None = None
@@ -106,16 +111,19 @@ class Sandbox:
         limits: Limits,
         *,
         lenient: bool,
+        toolchains: Toolchains,
     ) -> None:
         """Use `open_sandbox`."""
         self._program, self._made, self._groups = program, made, groups
         self._limits, self._lenient = limits, lenient
+        self.toolchains = toolchains
         self._session: Session | None = None
+        self._threads: list[asyncio.Future[Any]] = []
         if isinstance(made, Namespaces):
             self._stage = STAGE
             self.root = Path(f"/proc/self/fd/{made.root}")
-            for name, text in ACCOUNTS.items():
-                (self.root / places.LIBRARY / name).write_text(text)
+            for name, text in {**ACCOUNTS, EMPTY: ""}.items():
+                self.add_to_library(name, text.encode())
         else:
             self._stage = str(made.path)
             self.root = made.path
@@ -145,13 +153,33 @@ class Sandbox:
         """False if programs run without a sandbox, since the worker was started to allow that."""
         return self._program is not None
 
+    def add_to_library(self, name: str, content: bytes) -> str:
+        """Write a file that programs may only read. Returns its path as they see it."""
+        path = self.root / places.LIBRARY / name
+        path.write_bytes(content)
+        path.chmod(0o644)
+        return f"{self.library}/{name}"
+
+    async def add_layers(self, directories: Sequence[Path]) -> bool:
+        """Put directories of the host beneath `root`, once, before the first program. Writes stay in here.
+
+        Returns:
+            False if that is impossible on this machine.
+        """
+        return isinstance(self._made, Namespaces) and await self.in_thread(self._made.add_layers, directories)
+
+    async def in_thread(self, work: Callable[[*_Arguments], _T], *arguments: *_Arguments) -> _T:
+        """Work on the files in a thread that `close` waits for: later, `root` may name another sandbox."""
+        thread = asyncio.ensure_future(asyncio.to_thread(work, *arguments))
+        self._threads.append(thread)
+        return await asyncio.shield(thread)
+
     async def start(
         self,
         argv: Sequence[str],
         environment: Mapping[str, str] | None = None,
         *,
         read_only: Sequence[str] = (),
-        layers: Mapping[str, Path] | None = None,
         stderr: int = asyncio.subprocess.PIPE,
         directory: str = "",
         stdio: Stdio | None = None,
@@ -160,10 +188,8 @@ class Sandbox:
 
         Args:
             argv: the program, looked up in the environment's PATH, and its arguments.
-            environment: what the program finds besides `clean_environment`.
+            environment: what the program finds besides the variables of every sandbox.
             read_only: directories and files of the host that the program may read, at their own paths.
-            layers: directories of the host that the program finds in its checkout, by their path there. What
-                it changes in them stays in the sandbox. See `Preparations`.
             stderr: where it goes: by default to `Session.errors`.
             directory: the folder of the checkout that the program starts in; empty: the top.
             stdio: used in place of the session's pipes, such as the terminal of `convoy shell`.
@@ -174,28 +200,25 @@ class Sandbox:
         """
         if self._session is not None:
             self._session.close()
-        layers = layers or {}
-        await asyncio.to_thread(self._make_room, layers)
-        given = {**clean_environment(self._stage), **(environment or {})}
+        else:
+            await self.in_thread(self._fill_home)
+        given = environment_of(self._stage, self.toolchains, environment or {})
         if self._program is None:
             return await self._launch(_Command(argv, given, stderr, directory=directory, stdio=stdio))
         rules = seccomp.filter_program(platform.machine(), owned_memory_only=not self._counts_memory)
-        read_only = tuple(dict.fromkeys((*interpreter_directories(), *read_only)))
-        names = {path: sha256(f"{path}\0{below}".encode()).hexdigest()[:16] for path, below in layers.items()}
+        view = await self.in_thread(view_of, self.toolchains, read_only, self.checkout)
         with _readable(rules) as descriptor:
-            walled = [*bubblewrap_arguments(self._program, read_only, names, descriptor, directory), *argv]
-            below = {names[path]: str(source) for path, source in layers.items()}
+            walled = [*bubblewrap_arguments(self._program, view, descriptor, directory), *argv]
             return await self._launch(
-                _Command(walled, given, stderr, read_only, below, (descriptor,), stdio=stdio)
+                _Command(walled, given, stderr, view.read_only, (descriptor,), stdio=stdio)
             )
 
-    def _make_room(self, layers: Mapping[str, Path]) -> None:
-        """Make the directories that layers are mounted on. Without a sandbox, copy the layers there."""
-        with Directory(self.checkout) as directory:
-            for path, below in layers.items():
-                directory.make_folder(path)
-                if not self.is_walled and not os.listdir(self.checkout / path):
-                    copy_tree(below, self.checkout / path)
+    def _fill_home(self) -> None:
+        """Write the user's tool settings, unless `prepare` has left its own version of them."""
+        with Directory(self.home) as home:
+            for path, content, mode in self.toolchains.home_files(inside(places.HOME, self._stage)):
+                if home.obstacle(path) is None:
+                    home.write(path, content, mode=mode)
 
     async def _launch(self, command: "_Command") -> Session:
         """Start the launcher, and wait until it has started the command."""
@@ -253,7 +276,6 @@ class Sandbox:
             namespaces=list(spaces),
             stage=self._stage,
             read_only=list(command.read_only),
-            layers=dict(command.layers),
             groups=[(list(group.limits), str(group.procs)) for group in self._groups],
             held=["processes"] if isinstance(self._made, Namespaces) and self._made.counts_processes else [],
             rlimits=_rlimits(limits, counted=self._counts_memory),
@@ -264,14 +286,19 @@ class Sandbox:
             directory=command.directory,
         )
 
-    def listen(self) -> socket.socket:
-        """A socket that accepts connections to a port of the loopback device, as programs in here see it.
+    def listen(self, port: int) -> socket.socket:
+        """Return a socket for a port of the sandbox's loopback, or without a sandbox for any free port.
 
-        The caller closes it. There are two at most.
+        The caller closes it.
         """
         if isinstance(self._made, ScratchDirectory):
             return socket.create_server(("127.0.0.1", 0))
-        return self._made.listeners.pop(0)
+        if not self._made.listeners:
+            reason = f"it can forward at most {places.SOCKETS} ports"
+            raise Unavailable("Sandbox", reason, "Use fewer mirrors on localhost")
+        listener = self._made.listeners.pop()
+        listener.bind(("127.0.0.1", port))
+        return listener
 
     async def close(self) -> None:
         """Kill what runs, and remove all files."""
@@ -280,6 +307,8 @@ class Sandbox:
             if self._session is not None:
                 await self._session.kill()
                 self._session.close()
+            await asyncio.gather(*self._threads, return_exceptions=True)
+            self._threads.clear()
             for group in self._groups:
                 await asyncio.to_thread(group.remove)
             if isinstance(self._made, Namespaces):
@@ -296,12 +325,15 @@ class Sandbox:
         await self.close()
 
 
-async def open_sandbox(limits: Limits, *, unsandboxed: bool = False) -> Sandbox:
+async def open_sandbox(
+    limits: Limits, *, unsandboxed: bool = False, toolchains: Toolchains = SYSTEM_ONLY
+) -> Sandbox:
     """Make a sandbox for one agent.
 
     Args:
         limits: what its programs may use.
         unsandboxed: run programs even if the sandbox or one of its limits is unavailable.
+        toolchains: the user's tools that its programs find.
 
     Raises:
         Unavailable: it can't be made here.
@@ -312,7 +344,7 @@ async def open_sandbox(limits: Limits, *, unsandboxed: bool = False) -> Sandbox:
         if not unsandboxed:
             raise
         program = None
-    opening = asyncio.ensure_future(_open(program, limits, lenient=unsandboxed))
+    opening = asyncio.ensure_future(_open(program, limits, lenient=unsandboxed, toolchains=toolchains))
     try:
         return await asyncio.shield(opening)
     except asyncio.CancelledError:
@@ -321,7 +353,9 @@ async def open_sandbox(limits: Limits, *, unsandboxed: bool = False) -> Sandbox:
         raise
 
 
-async def _open(program: str | None, limits: Limits, *, lenient: bool) -> Sandbox:
+async def _open(
+    program: str | None, limits: Limits, *, lenient: bool, toolchains: Toolchains = SYSTEM_ONLY
+) -> Sandbox:
     """Make a sandbox with this bubblewrap, or without one."""
     groups = await asyncio.to_thread(cgroups.create, limits.memory_bytes, limits.processes + _OVERHEAD)
     try:
@@ -334,7 +368,7 @@ async def _open(program: str | None, limits: Limits, *, lenient: bool) -> Sandbo
         for group in groups:
             group.remove()
         raise
-    return Sandbox(program, made, groups, limits, lenient=lenient)
+    return Sandbox(program, made, groups, limits, lenient=lenient, toolchains=toolchains)
 
 
 def _rlimits(limits: Limits, *, counted: bool) -> list[tuple[int, int]]:

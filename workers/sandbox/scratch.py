@@ -13,7 +13,6 @@ from pathlib import Path
 
 _PREFIX = "codeconvoy-scratch"
 _REMOVE_SECONDS = 30.0
-_COPY_SECONDS = 600.0
 
 
 class ScratchDirectory:
@@ -35,18 +34,6 @@ class ScratchDirectory:
             remove_tree(self.path)
         finally:
             os.close(self._lock)
-
-
-def copy_tree(source: Path, target: Path) -> None:
-    """Copy a file, or what a directory holds, with owners, rights and symlinks.
-
-    Raises:
-        OSError: something could not be copied: the disk is full, for example.
-    """
-    copy = ("cp", "-a", "-T", "--reflink=auto", "--", str(source), str(target))
-    done = subprocess.run(copy, capture_output=True, text=True, timeout=_COPY_SECONDS)
-    if done.returncode != 0:
-        raise OSError(f"{source} can't be copied: {done.stderr.strip()[-300:]}")
 
 
 def remove_tree(path: Path) -> None:

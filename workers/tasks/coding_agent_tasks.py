@@ -2,9 +2,10 @@
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 
 from typing_extensions import override
 
@@ -14,6 +15,8 @@ from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.prepared import Prepared
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
@@ -50,9 +53,7 @@ class CodingAgentTasks(Executor):
         files: FileReader,
         proxy: ModelProxy,
         records: Records,
-        refused: Collection[str],
-        *,
-        unsandboxed: bool = False,
+        preparations: Preparations,
     ) -> None:
         """Nothing is started yet.
 
@@ -61,13 +62,11 @@ class CodingAgentTasks(Executor):
             files: reads workspaces.
             proxy: stands between the agents and their model.
             records: finds what earlier rounds have left.
-            refused: hosts of the fleet that agents never reach.
-            unsandboxed: run agents even if there is no sandbox here.
+            preparations: runs `prepare`, and holds the worker's settings for sandboxes.
         """
         self._tools, self._proxy, self._records = tools, proxy, records
         self._checkouts = Checkouts(files)
-        self._preparations = Preparations(files.cache, refused, unsandboxed=unsandboxed)
-        self._refused, self._unsandboxed = refused, unsandboxed
+        self._preparations = preparations
 
     @override
     async def close(self) -> None:
@@ -98,8 +97,7 @@ class CodingAgentTasks(Executor):
     async def _work(self, task: Task, former: StoredResult | None, ends: float, log: CommandLog) -> Proposed:
         """Continue a draft. A program that can't resolve its conflicts, such as a formatter, starts over."""
         async with AsyncExitStack() as stack:
-            sandbox = await stack.enter_async_context(await self._sandbox(task))
-            work = await self._begin(task, sandbox, former, stack, log)
+            work = await self._begin(task, former, stack, log)
             try:
                 return await run_and_keep(work, former, ends)
             except AgentError as error:
@@ -107,12 +105,11 @@ class CodingAgentTasks(Executor):
                     raise
                 logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
         async with AsyncExitStack() as stack:
-            sandbox = await stack.enter_async_context(await self._sandbox(task))
-            work = await self._begin(task, sandbox, None, stack, log)
+            work = await self._begin(task, None, stack, log)
             work.keeps_failure = False
             return await run_and_keep(work, None, ends)
 
-    async def _sandbox(self, task: Task) -> Sandbox:
+    async def _sandbox(self, task: Task, tree: SnapshotTree, prepared: Prepared | None) -> Sandbox:
         program = self._tools.program
         limits = replace(
             FOR_CHECKOUTS,
@@ -123,12 +120,27 @@ class CodingAgentTasks(Executor):
             processes=program.processes,
             file_bytes=program.memory_bytes,
         )
-        return await open_sandbox(limits, unsandboxed=self._unsandboxed)
+        return await open_sandbox(
+            prepared.add_room(limits) if prepared else limits,
+            unsandboxed=self._preparations.unsandboxed,
+            toolchains=self._preparations.toolchains_for(tree),
+        )
+
+    async def _prepare(self, task: Task, check: AgentCheck, tree: SnapshotTree) -> Prepared:
+        """Run `prepare` for an agent. If a landed change has broken it, the agent gets the base's result."""
+        try:
+            return await check.commands.prepare(check.prepare, tree)
+        except AgentError as error:
+            if error.retryable or tree.number == 0:
+                raise
+        check.commands.log.note("[the agent starts with the result of the base commit instead]")
+        return await check.commands.prepare(
+            check.prepare, await self._checkouts.snapshots.read(task.workspace, 0)
+        )
 
     async def _begin(
         self,
         task: Task,
-        sandbox: Sandbox,
         former: StoredResult | None,
         stack: AsyncExitStack,
         log: CommandLog,
@@ -137,24 +149,25 @@ class CodingAgentTasks(Executor):
         workspaces = self._tools.workspaces
         newest = (await workspaces.snapshot(task.workspace, (), task.after)).number
         begun = await self._tools.activities.begin(task, newest)
-        conflicts: Mapping[str, str] = {}
-        if former is None:
-            checkout = await self._checkouts.open(task.workspace, sandbox.checkout, begun.snapshot)
-        else:
-            checkout, conflicts = await self._checkouts.reopen(sandbox.checkout, former, begun.snapshot)
-        check_directory(checkout.tree, task.directory)
+        tree = await self._checkouts.snapshots.read(task.workspace, begun.snapshot)
+        check_directory(tree, task.directory)
         view = await workspaces.view(task.workspace)
         prepare = task.work.prepare if isinstance(task.work, EditWork) else ""
         check = AgentCheck(
             view.base.check if view else "",
             task.deadline_seconds / CHECK_SHARE,
-            SnapshotCommands(self._preparations, self._unsandboxed, directory=task.directory, log=log),
+            SnapshotCommands(self._preparations, directory=task.directory, log=log),
             prepare,
         )
-        prepared = None
-        if prepare:
-            prepared = await check.commands.prepare(prepare, checkout.tree)
-            await asyncio.to_thread(prepared.write_files, checkout.path)
+        prepared = await self._prepare(task, check, tree) if prepare else None
+        sandbox = await stack.enter_async_context(await self._sandbox(task, tree, prepared))
+        conflicts: Mapping[str, str] = {}
+        if former is None:
+            checkout = await self._checkouts.open(task.workspace, sandbox.checkout, begun.snapshot)
+        else:
+            checkout, conflicts = await self._checkouts.reopen(sandbox.checkout, former, begun.snapshot)
+        if prepared is not None:
+            await checkout.add_generated(partial(prepared.install, sandbox))
         origin = Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget)
         scratch = await asyncio.to_thread(ScratchDirectory)
         stack.callback(scratch.remove)
@@ -168,7 +181,7 @@ class CodingAgentTasks(Executor):
             for path, content in program.login_files().items():
                 home.write(path, content)
         has_internet = program.has_internet
-        variables = await forwarding.to_internet(self._refused) if has_internet else {}
+        variables = await forwarding.to_internet(self._preparations.refused) if has_internet else {}
         return AgentWork(
             tools=self._tools,
             task=task,

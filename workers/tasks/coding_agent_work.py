@@ -36,7 +36,7 @@ from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
 from codeconvoy.workers.checkouts.own_commits import own_commit_messages
-from codeconvoy.workers.checkouts.preparation import Prepared
+from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.projection.protocol import Change, Workspaces
@@ -233,10 +233,9 @@ class AgentWork:
                 home.write(path, content.encode())
         session = await self.sandbox.start(
             (program.path, *start.argv[1:]),
-            {"PATH": program.search_path, **self.variables, **start.environment},
+            {**self.variables, **start.environment},
             read_only=(*program.read_only, *self.checkout.tree.shared),
             directory=self.task.directory,
-            layers=self.prepared.layers if self.prepared is not None else None,
         )
         turn = AgentTurn(
             preset=program.preset,

@@ -10,7 +10,6 @@ import re
 import shlex
 import sys
 import tempfile
-from collections.abc import Collection
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
@@ -45,9 +44,8 @@ class RunnerTasks(Executor):
         self,
         files: FileReader,
         agent_id: str,
-        refused: Collection[str],
+        preparations: Preparations,
         *,
-        unsandboxed: bool = False,
         outputs: CommandOutputs | None = None,
     ) -> None:
         """Begin in a running event loop.
@@ -55,13 +53,11 @@ class RunnerTasks(Executor):
         Args:
             files: reads workspaces.
             agent_id: this process, as proposals name it.
-            refused: hosts of the fleet that a job's `prepare` never reaches.
-            unsandboxed: run commands also if there is no sandbox here, or one of its limits can't be set.
+            preparations: runs `prepare`, and holds the worker's settings for sandboxes.
             outputs: stores the whole output of the commands.
         """
         self._files, self._agent_id, self._outputs = files, agent_id, outputs
-        self._preparations = Preparations(files.cache, refused, unsandboxed=unsandboxed)
-        self._unsandboxed = unsandboxed
+        self._preparations = preparations
         self._snapshots = Snapshots(files)
         places = (Path(tempfile.gettempdir()),)
         self._cleaning = asyncio.create_task(asyncio.to_thread(remove_left_over, places))
@@ -82,9 +78,7 @@ class RunnerTasks(Executor):
         seen = await self._files.snapshot(task.workspace, reads, task.after)
         tree = await self._snapshots.read(task.workspace, seen.number)
         async with self._outputs.recording(task) if self._outputs else nullcontext(CommandLog()) as log:
-            commands = SnapshotCommands(
-                self._preparations, self._unsandboxed, directory=task.directory, log=log
-            )
+            commands = SnapshotCommands(self._preparations, directory=task.directory, log=log)
             if isinstance(task.work, RunWork):
                 result = await self._test(commands, task, task.work, seen, tree)
             else:

@@ -3,11 +3,11 @@
 import math
 import os
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import last_lines
-from codeconvoy.workers.checkouts.preparation import Preparations, Prepared
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome, not_executed, run
@@ -23,8 +23,6 @@ class SnapshotCommands:
     """Runs each command in a sandbox of its own, without a network."""
 
     preparations: Preparations
-    unsandboxed: bool = False
-    """Run commands also if there is no sandbox here, or one of its limits can't be set."""
     directory: str = ""
     """The folder of the repository in which `prepare` and the commands start; empty: the top."""
     log: CommandLog = field(default_factory=CommandLog)
@@ -61,19 +59,15 @@ class SnapshotCommands:
             prepared = await self.prepare(prepare, tree) if prepare else None
         except Unavailable as why:
             return not_executed(why)
-
-        def fill(path: Path) -> None:
-            tree.write(path)
-            if prepared is not None:
-                prepared.write_files(path)
-
+        limits = _limits_on(tree, seconds)
         return await run(
             command,
-            fill,
-            _limits_on(tree, seconds),
+            tree.write,
+            prepared.add_room(limits) if prepared else limits,
             read_only=tree.shared,
-            layers=prepared.layers if prepared is not None else None,
-            unsandboxed=self.unsandboxed,
+            install=prepared.restore if prepared else None,
+            toolchains=self.preparations.toolchains_for(tree),
+            unsandboxed=self.preparations.unsandboxed,
             tests=tests,
             directory=self.directory,
             log=self.log if stdio is None else None,

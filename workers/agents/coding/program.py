@@ -1,8 +1,5 @@
 """The program of a role that is done by a coding agent: how it is run, and what it may use."""
 
-import contextlib
-import os
-import pwd
 import shlex
 import shutil
 from collections.abc import Mapping
@@ -12,9 +9,8 @@ from pathlib import Path
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.agents.coding.presets import Preset, preset_of, presets
-from codeconvoy.workers.sandbox.bubblewrap import SYSTEM, clean_environment, directories_of
-from codeconvoy.workers.sandbox.launcher.plan import STAGE
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.toolchains.programs import SYSTEM, holds_home, installation_of, interpreter_of
 
 MEGABYTE = 1024**2
 OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
@@ -38,8 +34,6 @@ class AgentProgram:
     preset: Preset
     path: str
     """Of the executable."""
-    search_path: str
-    """PATH in its sandbox."""
     read_only: tuple[str, ...]
     """Directories and files of the host that it needs."""
     model: Role
@@ -80,7 +74,7 @@ def program_of(role: Role) -> AgentProgram:
         raise BadInput(
             f"{field}.preset", f"{preset.title} is not installed: there is no {preset.program!r}", remedy
         )
-    defaults = AgentProgram(preset, found, search_path_of(Path(found)), paths_of(Path(found)), role)
+    defaults = AgentProgram(preset, found, paths_of(Path(found)), role)
     return replace(
         defaults,
         model=_with_api(role, preset),
@@ -140,44 +134,10 @@ def paths_of(program: Path) -> tuple[str, ...]:
     """What a sandbox must show of a program, which may be installed below somebody's home: npm's and Python's
     packages as a whole, else its directory."""
     found = dict.fromkeys((*_paths_of(program.absolute()), *_paths_of(program.resolve())))
-    if interpreter := shutil.which(_interpreter(program)):
+    if interpreter := shutil.which(interpreter_of(program)):
         found |= dict.fromkeys(map(Path, paths_of(Path(interpreter))))
     return tuple(str(path) for path in found if not any(map(path.is_relative_to, SYSTEM)))
 
 
 def _paths_of(program: Path) -> tuple[Path, ...]:
-    for folder in program.parents:
-        is_package = folder.name == "node_modules" or (folder / "pyvenv.cfg").exists()
-        if is_package and not _holds_home(folder):
-            return (folder,)
-    folder, prefix = program.parent, program.parent.parent
-    if folder.name == "bin" and (prefix / "lib").is_dir() and len(prefix.parts) > 1:
-        return directories_of(prefix)
-    return (program,) if _holds_home(folder) else (folder,)
-
-
-def _holds_home(folder: Path) -> bool:
-    """Whether a directory is the home of the worker's user or of its own owner, or above it."""
-    homes = [os.path.expanduser("~")]
-    with contextlib.suppress(KeyError):  # it has no account
-        homes.append(pwd.getpwuid(folder.stat().st_uid).pw_dir)
-    return any(Path(home).resolve().is_relative_to(folder.resolve()) for home in homes)
-
-
-def search_path_of(program: Path) -> str:
-    """PATH for a program in a sandbox. It leads to the same interpreter as the worker's, such as a `node` of
-    nvm's."""
-    path, name = clean_environment(STAGE)["PATH"], _interpreter(program)
-    found = shutil.which(name)
-    is_elsewhere = found is not None and "/" not in name and shutil.which(name, path=path) != found
-    return f"{Path(found).parent}:{path}" if found and is_elsewhere else path
-
-
-def _interpreter(program: Path) -> str:
-    """The name or path of what a script is run by; empty if it is no script."""
-    with program.open("rb") as file:
-        first = file.readline(512)
-    words = first[2:].decode(errors="replace").split() if first.startswith(b"#!") else []
-    if words and words[0].endswith("/env"):
-        words = [word for word in words[1:] if not word.startswith("-")]
-    return words[0] if words else ""
+    return installation_of(program) or (program if holds_home(program.parent) else program.parent,)

@@ -27,7 +27,7 @@ def check_program(program: AgentProgram) -> None:
         return
     remedy = f"Run `{preset.install}` where its worker runs"
     argv = [program.path, *_subcommand(preset), "--help"]
-    environment = {**os.environ, "PATH": program.search_path}
+    environment = os.environ
     try:
         # In a repository some programs load what it configures.
         ended = subprocess.run(
@@ -49,7 +49,11 @@ def check_program(program: AgentProgram) -> None:
 
 def _check_login(program: AgentProgram, directory: Path, login: Login) -> None:
     # Keys in the environment would count as a login, too.
-    environment = {"PATH": program.search_path, "HOME": str(Path.home()), login.variable: str(directory)}
+    environment = {
+        "PATH": os.environ.get("PATH", ""),
+        "HOME": str(Path.home()),
+        login.variable: str(directory),
+    }
     argv = [program.path, *login.check]
     try:
         ended = subprocess.run(

@@ -1,6 +1,7 @@
 """The launcher's child: enters the sandbox, gives up its privileges, becomes the command."""
 
 import ctypes
+import errno
 import os
 import resource
 import signal
@@ -10,7 +11,6 @@ from typing import NoReturn
 from .plan import (
     BIND,
     CHECKOUT,
-    LAYERS,
     NEW_MOUNTS,
     NOBODY,
     NODEV,
@@ -34,7 +34,6 @@ _JOIN_SESSION_KEYRING = 1
 def _enter_namespaces(plan: LaunchPlan) -> None:
     """Join the sandbox's namespaces, and mount what this command may read, for it alone."""
     reached = {str(number): os.path.realpath(path) for number, path in enumerate(plan.read_only)}
-    reached |= {f"{name}.below": os.path.realpath(path) for name, path in plan.layers.items()}
     for descriptor in plan.namespaces:
         call("setns", libc.setns(descriptor, 0))
         os.close(descriptor)
@@ -48,25 +47,15 @@ def _enter_namespaces(plan: LaunchPlan) -> None:
         else:
             os.mknod(target)
         mount(path, target, None, BIND | RECURSIVE)
-    for name in plan.layers:
-        _mount_layer(f"{plan.stage}/{LAYERS}/{name}", f"{plan.stage}/{READ_ONLY}/{name}")
-
-
-def _mount_layer(own: str, target: str) -> None:
-    """Mount `TARGET.below` at the target, with the changes that `own` holds on top."""
-    for part in ("changes", "work"):
-        os.makedirs(f"{own}/{part}", exist_ok=True)
-    if os.geteuid() != NOBODY:
-        os.chown(f"{own}/changes", NOBODY, NOBODY)
-    os.mkdir(target)
-    options = f"userxattr,lowerdir={target}.below,upperdir={own}/changes,workdir={own}/work"
-    mount("overlay", target, "overlay", NOSUID | NODEV, options)
 
 
 def _give_up_privileges(plan: LaunchPlan) -> None:
     """Leave the worker's session keyring, user and groups, or without a sandbox its capabilities."""
     if number := _KEYCTL.get(os.uname().machine):
-        call("keyctl", libc.syscall(number, ctypes.c_long(_JOIN_SESSION_KEYRING), None))
+        result = libc.syscall(number, ctypes.c_long(_JOIN_SESSION_KEYRING), None)
+        # Docker's default filter refuses keyctl altogether. Then the command can't use a keyring either.
+        if ctypes.get_errno() not in (errno.EPERM, errno.ENOSYS):
+            call("keyctl", result)
     call("prctl", libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
     if plan.namespaces:
         with open("/proc/self/setgroups") as file:

@@ -13,6 +13,7 @@ import sys
 
 from .plan import (
     LIBRARY,
+    MEMORY,
     NEW_MOUNTS,
     NEW_NETWORK,
     NEW_USER,
@@ -22,6 +23,7 @@ from .plan import (
     PRIVATE,
     READ_ONLY,
     RECURSIVE,
+    SOCKETS,
     STAGE,
     STRICTATIME,
     WRITABLE,
@@ -31,8 +33,6 @@ from .plan import (
     mount,
 )
 
-PORTS = (61001, 61002)
-"""On which the worker can listen inside: above those that the kernel gives to clients."""
 _MAX_USER_NAMESPACES = "8"
 """bubblewrap makes two at each start, and the kernel takes a moment to forget them."""
 _SIOCSIFFLAGS, _UP = 0x8914, 0x1
@@ -51,7 +51,8 @@ def _make_files(size: str, files: str) -> int:
     mount(None, "/", None, RECURSIVE | PRIVATE)
     # Each read is recorded, not only the first one: see `checkouts.reads`.
     flags = NOSUID | NODEV | STRICTATIME
-    mount("tmpfs", STAGE, "tmpfs", flags, f"mode=0755,size={size},nr_inodes={files}")
+    mount("tmpfs", MEMORY, "tmpfs", flags, f"mode=0755,size={size},nr_inodes={files}")
+    os.mkdir(STAGE)
     for name in (*WRITABLE, LIBRARY, READ_ONLY):
         os.mkdir(f"{STAGE}/{name}")
         if name in WRITABLE and os.geteuid() != NOBODY:
@@ -59,11 +60,11 @@ def _make_files(size: str, files: str) -> int:
     return os.open(STAGE, os.O_RDONLY | os.O_DIRECTORY)
 
 
-def _listen() -> list[int]:
-    """Start the loopback device. Returns listening sockets for `PORTS`."""
+def _make_sockets() -> list[int]:
+    """Start the loopback device. Returns sockets of its network, which the worker may bind."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         fcntl.ioctl(any_socket, _SIOCSIFFLAGS, struct.pack("16sh14x", b"lo", _UP))
-    return [socket.create_server(("127.0.0.1", port), backlog=128).detach() for port in PORTS]
+    return [socket.socket().detach() for _ in range(SOCKETS)]
 
 
 def main(argv: list[str]) -> None:
@@ -77,8 +78,8 @@ def main(argv: list[str]) -> None:
             if not worker.recv(1):
                 return
             _limit_namespaces()
-            made = [_make_files(size, files), *_listen()]
+            made = [_make_files(size, files), *_make_sockets()]
             spaces = [os.open(f"/proc/self/ns/{kind}", os.O_RDONLY) for kind in ("user", "mnt", "net")]
-            socket.send_fds(worker, [b"!"], [*made, *spaces])
+            socket.send_fds(worker, [b"!"], [*spaces, *made])
         except (OSError, SetUpError) as error:
             sys.exit(f"the sandbox can't be made here: {error}")

@@ -4,13 +4,15 @@ import ctypes
 import os
 from typing import NamedTuple
 
-STAGE = "/sys"
+MEMORY = "/sys"
 """Where a sandbox's own file system is mounted, in a mount namespace of its own: a directory that every
 Linux has, and that nothing needs there."""
+STAGE = f"{MEMORY}/files"
+"""Holds all files of a sandbox. An overlay needs its work directory beside it."""
+SOCKETS = 12
+"""Ports on which the worker can listen inside: for the model, the web, and mirrors on its loopback."""
 CHECKOUT, HOME, TEMPORARY, SHARED_MEMORY, LIBRARY, READ_ONLY = "checkout", "home", "tmp", "shm", "lib", "ro"
 """Directories below the stage. The command's user may write to the first four."""
-LAYERS = "layers"
-"""What programs have changed in directories of the host that are layered, by name. Below the stage."""
 WRITABLE = (CHECKOUT, HOME, TEMPORARY, SHARED_MEMORY)
 NOBODY = 65534
 
@@ -30,9 +32,6 @@ class LaunchPlan(NamedTuple):
     read_only: list[str]
     """Directories and files that the command may read, though its user may not be allowed to reach them.
     Number N is at `ro/N` below the stage."""
-    layers: dict[str, str]
-    """Directories of the host by name. The command may change what it sees of them, at `ro/NAME` below the
-    stage: the changes stay in the sandbox."""
     groups: list[tuple[list[str], str]]
     """Names of limits (`memory`, `processes`), and the `cgroup.procs` of the group that has them."""
     held: list[str]

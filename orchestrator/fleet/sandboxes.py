@@ -1,0 +1,27 @@
+"""Applies a worker's settings to its sandboxes. Workers, `convoy shell` and `convoy doctor` share this."""
+
+import os
+from collections.abc import Collection
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.settings import SandboxSettings
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.toolchains.toolchains import Toolchains, find_toolchains
+
+
+def toolchains_of(settings: SandboxSettings) -> Toolchains:
+    """Find the tools of this process's user, and add what the settings name."""
+    return find_toolchains(os.environ, settings.paths, settings.variables, settings.mirrors)
+
+
+def preparations_of(
+    settings: SandboxSettings, cache: Path, refused: Collection[str], *, unsandboxed: bool
+) -> Preparations:
+    """Return the runner of `prepare` commands. It also gives other sandboxes their toolchains."""
+    return Preparations(
+        cache,
+        refused,
+        unsandboxed=unsandboxed,
+        toolchains=toolchains_of(settings),
+        megabytes=settings.prepared_megabytes,
+    )

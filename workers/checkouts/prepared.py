@@ -1,0 +1,166 @@
+"""The result of a job's `prepare` command: what it has read and written, and how that gets into a sandbox."""
+
+import os
+import shutil
+import stat
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.checkouts.prepare_inputs import Inputs
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT, HOME
+from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+
+SHARED_FROM_BYTES = 64 * 1024**2
+"""A folder of this size is shared instead of copied. Smaller ones are copied because rename(2) fails with
+EXDEV for a shared directory, as it does in a container."""
+LAYER, COPIES, OUTPUT = "layer", "copies", "output"
+"""Names in the directory of a result. The first two are laid out like the files of a sandbox."""
+_PAGE = 4096
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """Describes a stored result."""
+
+    inputs: Inputs
+    changed: tuple[str, ...]
+    """Files of the snapshot that the command has changed or deleted."""
+    size: int
+    """Bytes of all that it has written."""
+
+
+@dataclass(frozen=True, slots=True, weakref_slot=True)
+class Prepared:
+    """A stored result. It stays on disk as long as this object exists."""
+
+    directory: Path
+    manifest: Manifest
+
+    def add_room(self, limits: Limits) -> Limits:
+        """Return the limits for a sandbox that also holds this result."""
+        return replace(limits, disk_bytes=limits.disk_bytes + self.manifest.size)
+
+    async def install(self, sandbox: Sandbox) -> None:
+        """Add the new files to a sandbox whose checkout is written. Files that are there stay as they are."""
+        await self._add(sandbox, (HOME, CHECKOUT))
+
+    async def restore(self, sandbox: Sandbox) -> None:
+        """Make a fresh checkout exactly what the command has left, with its changes to tracked files."""
+        with Directory(sandbox.checkout) as checkout:
+            for path in self.manifest.changed:
+                checkout.remove(path)
+        await self.install(sandbox)
+
+    async def install_caches(self, sandbox: Sandbox) -> None:
+        """Add only the home, for another run of the command."""
+        await self._add(sandbox, (HOME,))
+
+    async def _add(self, sandbox: Sandbox, parts: tuple[str, ...]) -> None:
+        layers = [path for part in parts if (path := self.directory / LAYER / part).exists()]
+        copies = [path for part in parts if (path := self.directory / COPIES / part).exists()]
+        owner = sandbox.checkout.stat()
+        # Each layer is a root of its own, so that the home can be shared without the checkout.
+        is_writable = all((layer / layer.name).stat().st_uid == owner.st_uid for layer in layers)
+        if layers and not (is_writable and await sandbox.add_layers(layers)):
+            copies += [layer / layer.name for layer in layers]
+        try:
+            for source in copies:
+                await sandbox.in_thread(copy_new, source, sandbox.root / source.name, owner)
+        except OSError as error:
+            raise AgentError(
+                f"the files that `prepare` has made can't be copied: {error.strerror}"
+            ) from error
+
+    def find(self, path: str) -> Iterator[Path]:
+        """Yield the places where a path of the sandbox may be stored."""
+        yield self.directory / LAYER / path.partition("/")[0] / path
+        yield self.directory / COPIES / path
+
+
+def store_files(
+    root: Path, sizes: dict[str, int], directory: Path, older: Prepared | None, begun_ns: int
+) -> None:
+    """Copy what a command has written out of its sandbox.
+
+    Args:
+        root: of the sandbox's files. No program runs there.
+        sizes: the paths to copy, each with its `measure`.
+        directory: the new result.
+        older: the result whose caches the command has begun with. Untouched files are linked to its files.
+        begun_ns: when the command has begun.
+    """
+
+    def link(source: str, target: str, about: os.stat_result) -> bool:
+        if older is None or about.st_ctime_ns >= begun_ns:
+            return False
+        for stored in older.find(source.removeprefix(f"{root}/")):
+            # A symlink on the way could lead to any file of the host.
+            if os.path.realpath(stored) == str(stored) and stored.is_file():
+                known = stored.stat()
+                if (known.st_size, known.st_mtime_ns) == (about.st_size, about.st_mtime_ns):
+                    os.link(stored, target)
+                    return True
+        return False
+
+    owner = (root / CHECKOUT).stat()
+    for path, size in sizes.items():
+        part, _, name = path.partition("/")
+        # Only at the top: a tracked folder with shared content could not be renamed by `git mv`.
+        is_shared = (
+            size >= SHARED_FROM_BYTES and "/" not in name and stat.S_ISDIR(os.lstat(root / path).st_mode)
+        )
+        target = directory / LAYER / part / path if is_shared else directory / COPIES / path
+        target.parent.mkdir(parents=True, exist_ok=True)
+        _give(str(target.parent), owner)
+        copy_new(root / path, target, owner, link)
+
+
+def measure(path: Path) -> int:
+    """Return the bytes of memory that a copy of a file or directory takes."""
+    size, waiting = 0, [str(path)]
+    while waiting:
+        about = os.lstat(name := waiting.pop())
+        size += -(-about.st_size // _PAGE) * _PAGE
+        if stat.S_ISDIR(about.st_mode):
+            waiting += (f"{name}/{entry}" for entry in os.listdir(name))
+    return size
+
+
+def copy_new(
+    source: Path,
+    target: Path,
+    owner: os.stat_result,
+    link: Callable[[str, str, os.stat_result], bool] | None = None,
+) -> None:
+    """Copy a file or directory with its times. Nothing is replaced, and no symlink is followed.
+
+    Sockets, pipes and setuid bits are left out. If `link` returns True for a file, it has made the copy.
+    """
+    waiting = [(str(source), str(target))]
+    while waiting:
+        old, new = waiting.pop()
+        about, exists = os.lstat(old), os.path.lexists(new)
+        if stat.S_ISDIR(about.st_mode):
+            if not exists:
+                os.mkdir(new, about.st_mode & 0o777 | stat.S_IRWXU)
+                _give(new, owner)
+            if stat.S_ISDIR(os.lstat(new).st_mode):
+                waiting += ((f"{old}/{name}", f"{new}/{name}") for name in os.listdir(old))
+        elif not exists and stat.S_ISLNK(about.st_mode):
+            os.symlink(os.readlink(old), new)
+            _give(new, owner)
+        elif not exists and stat.S_ISREG(about.st_mode) and not (link and link(old, new, about)):
+            shutil.copyfile(old, new)
+            os.chmod(new, about.st_mode & 0o777)
+            os.utime(new, ns=(about.st_atime_ns, about.st_mtime_ns))
+            _give(new, owner)
+
+
+def _give(path: str, owner: os.stat_result) -> None:
+    if owner.st_uid != os.geteuid():
+        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)

@@ -1,0 +1,30 @@
+"""Puts directories of the host beneath all files of a sandbox: `layer SOCKET USER MOUNTS DIRECTORY...`.
+
+USER and MOUNTS are descriptors of the sandbox's namespaces. Writes stay in the sandbox. Because one overlay
+covers everything, their folders are no mount points: they can be removed, and their files moved.
+"""
+
+import os
+import socket
+import sys
+
+from .plan import MEMORY, NODEV, NOSUID, STAGE, STRICTATIME, SetUpError, call, libc, mount
+
+
+def main(argv: list[str]) -> None:
+    """Mount the overlay, and send a descriptor of its root."""
+    number, user, mounts, *directories = argv[1:]
+    try:
+        for descriptor in (user, mounts):
+            call("setns", libc.setns(int(descriptor), 0))
+        os.mkdir(work := f"{MEMORY}/work")
+        # Before Linux 6.6 this fails on tmpfs, and an overlay could not make a removed folder again.
+        os.setxattr(work, "user.probe", b"")
+        # By descriptor, since a path may hold commas and colons, which separate options.
+        lower = ":".join(f"/proc/self/fd/{os.open(path, os.O_PATH)}" for path in directories)
+        options = f"userxattr,xino=off,lowerdir={lower},upperdir={STAGE},workdir={work}"
+        mount("overlay", STAGE, "overlay", NOSUID | NODEV | STRICTATIME, options)
+        with socket.socket(fileno=int(number)) as worker:
+            socket.send_fds(worker, [b"!"], [os.open(STAGE, os.O_RDONLY | os.O_DIRECTORY)])
+    except (OSError, SetUpError) as error:
+        sys.exit(str(error))

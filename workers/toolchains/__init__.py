@@ -1,0 +1,1 @@
+"""Finds the tools, tool settings and package mirrors of the worker's user, for use in sandboxes."""

@@ -155,3 +155,13 @@ def test_files_that_no_proposal_can_name_are_there_to_be_read(repo, tmp_path):
     )
     found = collect(checkout)
     assert (found.edits, found.left_out, found.reads.keys() - {"python"}) == ((), {}, {"d/b"})
+
+
+def test_a_work_tree_of_a_shallow_clone_is_published_from_its_own_head(repo, tmp_path):
+    shell(repo, SOURCES["work tree of a shallow clone"][0])
+    base = commit(tmp_path / "source", {"a": b"on x\n"})
+    place = CheckoutWorld(tmp_path, tmp_path / "source", "HEAD")
+    assert git(place.open().path, "branch") == "* x"
+    place.world.edit({"a": b"work\n"})
+    place.world.publish()
+    assert git(tmp_path / "source", "rev-parse", "out~") == base

@@ -381,6 +381,7 @@ def test_a_commit_that_is_lost_is_named(repo: Path, world: GitWorld) -> None:
     git(repo, "reset", "--quiet", "--hard", "HEAD~1")
     git(repo, "reflog", "expire", "--expire=now", "--all")
     git(repo, "gc", "--quiet", "--prune=now")
+    shutil.rmtree(world.cache)
     assert f"commit {theirs[:12]}, which change 1 has taken in, is gone" in world.refused(PublishWork())
 
 

@@ -146,9 +146,11 @@ def test_contents_are_kept_in_memory_only_if_they_fit(tmp_path: Path) -> None:
 
 def test_a_clone_that_lacks_files_is_named(tmp_path: Path) -> None:
     repo = repository(tmp_path / "repo", {"a": b"a\n", "docs/b": b"b\n"})
-    world = GitWorld(repo)
+    git(repo, "config", "uploadpack.allowFilter", "true")
+    git(tmp_path, "clone", "--sparse", "--filter=blob:none", f"file://{repo}", "sparse")
+    world = GitWorld(tmp_path / "sparse")
     world.imported("a")
-    blob = git(repo, "rev-parse", "HEAD:docs/b")
-    (repo / ".git/objects" / blob[:2] / blob[2:]).unlink()
-    with pytest.raises(BadInput, match="give a full clone"):
+    with pytest.raises(BadInput, match="git sparse-checkout disable"):
         asyncio.run(snapshots(world).read("w", 0))
+    git(tmp_path / "sparse", "sparse-checkout", "disable")
+    assert "docs/b" in asyncio.run(snapshots(world).read("w", 0)).files

@@ -13,8 +13,8 @@ import pygit2
 from pygit2.enums import FileMode
 
 from codeconvoy.workers.git.command import GitFailed, git
-from codeconvoy.workers.git.history import common_directory, init_bare
-from codeconvoy.workers.git.source import Remote, Source
+from codeconvoy.workers.git.history import init_bare
+from codeconvoy.workers.git.source import Remote, Source, common_directory
 
 MAX_LFS_BYTES = 1024**3
 """LFS content of one workspace. Each checkout holds a copy in memory; further files stay pointers."""

@@ -52,9 +52,9 @@ class ObjectStore:
                 if name.startswith(b"refs/tags/")
                 else None
             )
-            if ref is None:
+            if ref is None or isinstance(ref.target, str):  # a symbolic ref is no tag
                 continue
-            first = target = ref.resolve().target
+            first = target = ref.target
             annotations: list[pygit2.Tag] = []
             while target not in self.repo and isinstance(tag := source.get(target), pygit2.Tag):
                 annotations.append(tag)

@@ -19,7 +19,7 @@ from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.history import find_history, keep_history
 from codeconvoy.workers.git.incoming import Differences, contains, incoming
 from codeconvoy.workers.git.source import Source, fetch_commits
-from codeconvoy.workers.git.trees import Files, files_of
+from codeconvoy.workers.git.trees import Files, changed_files, files_of
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
 
 MAX_TREE_BYTES = 2 * 1024**3
@@ -88,9 +88,12 @@ class Repositories:
         unlisted: dict[str, tuple[Entry | None, Entry | None]] = {}
         for commit in filter(self._add, commits):
             repo = self.store.repo
-            if (found := incoming(repo, commit, heads)) is not None:
+            # A person may have rebased the result branch onto a history with another root.
+            related = [head for head in heads if repo.merge_base(head, commit) is not None]
+            found = incoming(repo, commit, related) if related else changed_files(repo, heads[0], commit)
+            if found is not None:
                 unlisted |= {path: sides for path, sides in found.items() if not is_normal(path)}
-                heads = (commit, *(head for head in heads if not contains(repo, commit, head)))
+                heads = (commit, *(head for head in related if not contains(repo, commit, head)))
         return heads, unlisted
 
     def history(self, heads: tuple[str, ...]) -> History:

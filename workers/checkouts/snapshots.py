@@ -27,6 +27,7 @@ from codeconvoy.workers.checkouts.object_store import History
 from codeconvoy.workers.checkouts.repositories import Repositories, Submodule
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.trees import Files
@@ -211,7 +212,7 @@ class Snapshots:
             def begin() -> _Known:
                 found = self._in_use.get((workspace, base.commit))
                 if found is None:
-                    source = open_source(base.repository, base.commit, cache)
+                    source = open_base(base, cache)
                     found = Repositories(source, base.ref, cache, self._files.submodule_hosts)
                 return _Known(base.commit, found, ContentFile(found.size))
 

@@ -15,8 +15,7 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.command import GitFailed, git
-from codeconvoy.workers.git.history import common_directory
-from codeconvoy.workers.git.source import Local, Remote, Source, locate, open_source
+from codeconvoy.workers.git.source import Local, Remote, Source, common_directory, locate, open_source
 
 FILE_NAME = ".gitmodules"
 _URL = re.compile(
@@ -93,7 +92,7 @@ def _clones(parent: Source, declared: Declared) -> list[Path]:
     """The places where git keeps the clone of a submodule. A linked work tree may use its main one's."""
     if not isinstance(parent.location, Local):
         return []
-    repo, common = parent.repo, common_directory(parent.repo)
+    repo, common = parent.opened, common_directory(parent.repo)
     work_trees = (repo.workdir, pygit2.Repository(str(common)).workdir)
     places = [(Path(tree), declared.path) for tree in work_trees if tree]
     places += [(Path(directory, "modules"), declared.name) for directory in (repo.path, common)]

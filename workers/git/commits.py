@@ -9,7 +9,6 @@ are signed.
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import pygit2
 
@@ -24,6 +23,7 @@ from codeconvoy.workers.git.command import GitFailed, git, raise_if_full, scratc
 from codeconvoy.workers.git.identity import Identity
 from codeconvoy.workers.git.incoming import Differences
 from codeconvoy.workers.git.signing import recommit
+from codeconvoy.workers.git.source import common_directory
 from codeconvoy.workers.git.trees import GIT_MODES, Files, entry_at, is_utf8
 from codeconvoy.workers.projection.protocol import Change
 
@@ -114,23 +114,16 @@ def write_commits(
     if not landed:
         return parent
     writer = _Writer(repo, workspace, parent, rules)
-    aimed = {"GIT_OBJECT_DIRECTORY": str(_objects(repo)), **_KEEP_MEMORY}
+    aimed = {"GIT_OBJECT_DIRECTORY": str(common_directory(repo) / "objects"), **_KEEP_MEMORY}
     try:
         stream = b"".join(part for number, one in enumerate(landed, 1) for part in writer.commit(number, one))
         stream += b"get-mark :%d\ndone\n" % len(landed)
         with scratch_repository() as scratch:
             tip = git(scratch, ["fast-import", "--quiet", "--date-format=raw"], given=stream, further=aimed)
-        return recommit(repo, _objects(repo), parent, tip.strip(), identity or Identity())
+        return recommit(repo, common_directory(repo) / "objects", parent, tip.strip(), identity or Identity())
     except (GitFailed, pygit2.GitError, OSError) as error:
         raise_if_full(str(error))
         raise Unavailable("git", f"{repo.path} can't be written: {error}", "Check its permissions") from error
-
-
-def _objects(repo: pygit2.Repository) -> Path:
-    """The directory of a repository's objects; a linked work tree shares those of its main one."""
-    place = Path(repo.path)
-    shared = place / "commondir"
-    return (place / shared.read_text().strip() if shared.exists() else place) / "objects"
 
 
 @dataclass(slots=True)

@@ -11,7 +11,8 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.proposals import IN_GIT
 from codeconvoy.schemas.workspace import Base
-from codeconvoy.workers.git.source import fetch_commits, open_source
+from codeconvoy.workers.git.pruned import borrow, open_base
+from codeconvoy.workers.git.source import fetch_commits
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces
 
 
@@ -48,10 +49,11 @@ async def open_with(
         BadInput: the repository can't be opened.
         Unavailable: the repository can't be reached.
     """
-    source = await asyncio.to_thread(open_source, base.repository, base.commit, cache)
+    source = await asyncio.to_thread(open_base, base, cache)
     if not all(blob in source.repo for blob in blobs):
         taken = [change.commit for change in await workspaces.changes(workspace) if change.commit]
         await asyncio.to_thread(fetch_commits, source, taken)
+        await asyncio.to_thread(borrow, source, taken, cache)
     return source.repo
 
 

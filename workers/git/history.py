@@ -20,6 +20,7 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git, raise_if_full
+from codeconvoy.workers.git.source import common_directory
 
 MAX_BYTES = 10 * 1024**3
 """Size of all copies above which the least recently used ones are removed."""
@@ -41,7 +42,7 @@ def keep_history(repo: pygit2.Repository, commit: str, cache: Path) -> Path:
     """
     source = common_directory(repo)
     kept = cache / "history" / f"{commit}-{_completeness(source)}"
-    if not has_own(repo, commit):
+    if not _has_own(repo, commit):
         kept = find_history(commit, cache) or kept
     try:
         if not kept.exists():
@@ -63,16 +64,9 @@ def find_history(commit: str, cache: Path) -> Path | None:
     return next(cache.glob(f"history/{commit}-*"), None)
 
 
-def has_own(repo: pygit2.Repository, commit: str) -> bool:
+def _has_own(repo: pygit2.Repository, commit: str) -> bool:
     """Whether the repository on disk has a commit, apart from the objects that `repo` has borrowed."""
     return commit in pygit2.Odb(str(common_directory(repo) / "objects"))
-
-
-def common_directory(repo: pygit2.Repository) -> Path:
-    """The git directory with a repository's objects. A linked work tree shares that of its main one."""
-    own = Path(repo.path)
-    shared = own / "commondir"
-    return (own / shared.read_text().strip()).resolve() if shared.exists() else own
 
 
 def init_bare(directory: Path) -> None:

@@ -78,6 +78,9 @@ class Source:
     commit: str
     """Full hex id of the commit that the ref named when it was opened."""
     location: Local | Remote
+    opened: pygit2.Repository
+    """The repository whose `HEAD` and work tree count. It differs from `repo` only for a linked work tree of
+    a shallow clone, in which libgit2 does not see where the history ends."""
 
 
 def locate(repository: str) -> Local | Remote:
@@ -133,13 +136,14 @@ def check_ref(ref: str) -> str:
     return ref
 
 
-def open_source(repository: str, ref: str, cache: Path) -> Source:
+def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = None) -> Source:
     """Open a repository at a ref: branch, tag, commit id (also abbreviated), `HEAD~2`.
 
     Args:
         repository: a local path (of a work tree or bare) or a URL.
         ref: anything that git's revision syntax resolves to a commit.
         cache: the directory in which mirrors of URLs are kept.
+        spare: a bare repository whose objects are borrowed if a local one lacks the commit.
 
     Raises:
         BadInput: there is no such repository or ref.
@@ -148,13 +152,27 @@ def open_source(repository: str, ref: str, cache: Path) -> Source:
     check_ref(ref)
     location = locate(repository)
     if isinstance(location, Local):
-        repo = _open_local(location.path)
-        commit = _resolve(repo, ref)
+        repo = opened = _open_local(location.path)
+        common = common_directory(opened)
+        if common != Path(opened.path) and (common / "shallow").exists():
+            repo = _open_local(common)
+        commit = _resolve(opened, ref)
+        if commit is None and spare is not None:
+            repo.odb.add_disk_alternate(str(spare / "objects"))
+            commit = _resolve(repo, ref)
     else:
         repo, commit = _open_mirror(location.url, ref, cache)
+        opened = repo
     if commit is None:
         raise BadInput("ref", f"{ref!r} is no commit of this repository", _similar(repo, ref))
-    return Source(repo, commit, location)
+    return Source(repo, commit, location, opened)
+
+
+def common_directory(repo: pygit2.Repository) -> Path:
+    """The git directory with a repository's objects. A linked work tree shares that of its main one."""
+    own = Path(repo.path)
+    shared = own / "commondir"
+    return (own / shared.read_text().strip()).resolve() if shared.exists() else own
 
 
 def ref_name(source: Source, ref: str) -> str:
@@ -175,7 +193,7 @@ def ref_name(source: Source, ref: str) -> str:
 def _head_name(source: Source) -> str:
     """The branch that `HEAD` is on, or else its commit."""
     if isinstance(source.location, Local):
-        return source.commit if source.repo.head_is_detached else source.repo.head.name
+        return source.commit if source.opened.head_is_detached else source.opened.head.name
     try:
         return default_branch(source.location.url) or "HEAD"
     except GitFailed as failed:
@@ -191,7 +209,7 @@ def _lookup(repo: pygit2.Repository, ref: str) -> pygit2.Reference | None:
 
 def ref_tip(source: Source, ref: str) -> str | None:
     """The commit that a ref names now; None: there is none any more."""
-    return _resolve(source.repo, ref)
+    return _resolve(source.opened, ref)
 
 
 def refresh(source: Source) -> None:

@@ -14,6 +14,7 @@ from codeconvoy.schemas.workspace import Base
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import is_in_git
 from codeconvoy.workers.git.identity import read_identity
+from codeconvoy.workers.git.pruned import borrow, protect
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.push import check_push
 from codeconvoy.workers.git.selection import (
@@ -47,6 +48,7 @@ async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) ->
     source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
     ref = await asyncio.to_thread(ref_name, source, work.ref)
     view, start = await _enter(access, task, work, source, ref)
+    await asyncio.to_thread(protect, source, view.base.commit, access.cache)
     selection, seen = await _select(access, view, work, source)
     parts = list(_parts(selection.files, seen))
     is_elsewhere = view.name != task.workspace
@@ -71,7 +73,10 @@ async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) ->
 async def _enter(access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, ref: str) -> Entered:
     """Check that the job's work could be published, and enter its workspace."""
     if task.task_id == ids.task_id(task.job_id, "import", GIT_ROLE, "", 1):  # only adds the files of a plan
-        return Entered(await access.view(task.workspace), "")
+        view = await access.view(task.workspace)
+        taken = [change.commit for change in await access.workspaces.changes(view.name) if change.commit]
+        await asyncio.to_thread(borrow, source, [view.base.commit, *taken], access.cache)
+        return Entered(view, "")
     asked = Base(
         repository=work.repository,
         ref=ref,

@@ -15,8 +15,9 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.commits import Landed, Rules, write_commits
 from codeconvoy.workers.git.identity import read_identity
 from codeconvoy.workers.git.incoming import Lineage, contains, incoming
+from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import check_not_checked_out, move_branch
-from codeconvoy.workers.git.source import Source, open_source, ref_tip
+from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.git.trees import entry_at, files_of
 from codeconvoy.workers.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
@@ -24,6 +25,7 @@ from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files
 
 _TRIES = 5
 """Publications that others may overtake before the task is put off."""
+_MAX_NAMED = 50
 _BATCH = 200
 """Changes that are written at once: their contents are in memory."""
 
@@ -38,7 +40,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
     await access.workspaces.snapshot(task.workspace, (), task.after)  # waits until it is there
     await access.workspaces.catch_up(task.workspace)
     view = await access.view(task.workspace)
-    source = await asyncio.to_thread(open_source, view.base.repository, view.base.commit, access.cache)
+    source = await _open(access, view)
     for _ in range(_TRIES):
         view, tip = await read_branch(access, view.name, source)
         if conflict := await take_in_branch(access, task, view, source, tip):
@@ -52,6 +54,32 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
         if published is not None:
             return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE, summary=left_out)
     raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
+
+
+async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
+    """Open the repository, and restore the pruned commits that the unpublished changes build on."""
+    published = view.published
+    changes = await access.workspaces.changes(view.name)
+    try:
+        source = await asyncio.to_thread(open_base, view.base, access.cache)
+        if published is not None and published.commit in source.repo:
+            changes = changes[published.change :]
+        if changes:
+            taken = [change.commit for change in changes if change.commit]
+            await asyncio.to_thread(restore, source, [view.base.commit, *taken], access.cache)
+    except BadInput as bad:
+        if not changes:
+            raise
+        raise BadInput(bad.field, bad.reason, f"{bad.remedy}. {_how_to_get(view.name, changes)}") from bad
+    return source
+
+
+def _how_to_get(workspace: str, changes: Sequence[Change]) -> str:
+    """Name the files of changes that can't be published, and the command that prints them."""
+    paths = sorted({path for change in changes if not change.commit for path, _, _ in change.files})
+    more = f" and {len(paths) - _MAX_NAMED} more" if len(paths) > _MAX_NAMED else ""
+    command = f"convoy state --workspace {workspace} --raw PATH"
+    return f"`{command}` prints each unpublished file: {', '.join(paths[:_MAX_NAMED])}{more}"
 
 
 async def _take_in_ref(access: WorkspaceAccess, view: WorkspaceView, source: Source) -> str:
@@ -164,7 +192,8 @@ async def _write_batch(
         for change in changes:
             if change.commit and change.commit not in source.repo:
                 reason = f"commit {change.commit[:12]}, which change {change.number} has taken in, is gone"
-                raise Unavailable("git repository", reason, "Push it again, to any branch")
+                remedy = f"Push it again, to any branch. {_how_to_get(lineage.workspace, changes)}"
+                raise Unavailable("git repository", reason, remedy)
             found = incoming(source.repo, change.commit, heads) if change.commit else None
             if found is None:
                 landed.append(Landed(change, contents[change.number]))

@@ -21,6 +21,7 @@ from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.incoming import Differences, Lineage, incoming
+from codeconvoy.workers.git.pruned import protect
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trailers import one_line
@@ -122,6 +123,7 @@ class WorkspaceAccess:
         answer = (await self.workspaces.round(lineage.workspace, task_id)).answer
         if answer is not None:
             return _reason(answer)
+        await asyncio.to_thread(protect, source, tip, self.cache)
         *parts, last = parts_of(await self._edits(source, lineage, found))
         for part in parts:
             # A commit is taken in when its last part is. Conflicts are in the first one: if they can't be

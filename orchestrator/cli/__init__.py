@@ -20,10 +20,12 @@ from codeconvoy.orchestrator.fleet.logs import kafka_client
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
 GROUPS: Mapping[str, tuple[str, ...]] = {
+    "init": ("init",),
     "up": ("up",),
     "jobs": ("run", "submit", "watch", "jobs", "cancel"),
     "retry": ("retry",),
     "tasks": ("tasks", "task"),
+    "output": ("output",),
     "undo": ("undo",),
     "conflicts": ("conflicts",),
     "why": ("why",),
@@ -35,6 +37,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "dlq": ("dlq",),
     "rebuild": ("rebuild",),
     "forget": ("forget",),
+    "shell": ("shell",),
     "merge": ("merge",),
 }
 """The commands of each group."""

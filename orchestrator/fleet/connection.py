@@ -182,7 +182,10 @@ def roles_of(settings: Settings) -> Mapping[str, Role]:
     Raises:
         BadInput: the roles file or one of its fields can't be used.
     """
-    roles = load_roles(settings.roles)
+    roles = {
+        name: replace(role, concurrency=max(role.concurrency, settings.parallel))
+        for name, role in load_roles(settings.roles).items()
+    }
     return {name: with_accounts(role, settings, os.environ) for name, role in roles.items()}
 
 

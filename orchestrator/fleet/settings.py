@@ -15,6 +15,7 @@ from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, Secre
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.sandbox.limits import PREPARED_MEGABYTES
@@ -112,6 +113,8 @@ class Settings(BaseSettings):
     """Of every topic, fixed when they are created."""
     roles: Path | None = None
     """A TOML file with roles of one's own."""
+    parallel: Annotated[int, Field(ge=0, le=MAX_PARALLEL)] = 0
+    """Agents that each worker runs at once, if that is more than its role's `concurrency`."""
     data: Path = Field(default_factory=find_data)
     """Directory of `convoy up`: logs, a local broker's data, and fleet.json, which says where broker and
     Redis are where CONVOY_KAFKA and CONVOY_REDIS don't."""

@@ -16,6 +16,7 @@ from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
 from codeconvoy.workers.tasks.coding_agent_tasks import CodingAgentTasks
 from codeconvoy.workers.tasks.coding_agent_work import Tools
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.git.git_tasks import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
@@ -31,7 +32,8 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
     if role == MERGE_ROLE:
         return parts.handler(MergeTasks(parts.files, parts.records))
     assert role == RUNNER_ROLE, role
-    runner = RunnerTasks(parts.files, parts.agent_id, _preparations(parts))
+    outputs = CommandOutputs(parts.writer, parts.redact)
+    runner = RunnerTasks(parts.files, parts.agent_id, _preparations(parts), outputs=outputs)
     return parts.handler(runner)
 
 

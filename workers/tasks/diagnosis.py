@@ -13,14 +13,14 @@ from codeconvoy.schemas.excerpts import without_colours
 MAX_CAUSE_CHARS = 300
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127
 
-_PROGRAM = "Install it with `prepare`, or put its folder on the worker's PATH and in CONVOY_SANDBOX_PATHS"
+_PROGRAM = "Install it with `prepare`, or put it on the worker's PATH; CONVOY_SANDBOX_PATHS adds its files"
 _PACKAGE = "Install it with `prepare`: files that git ignores, such as .venv, are not in a checkout"
 _FILE = "Commit the file or create it with `prepare`; add paths outside the project to CONVOY_SANDBOX_PATHS"
 _EXECUTABLE = "Make the file executable and commit that, or start it with its interpreter"
 _VARIABLE = "Add the variable to the worker's CONVOY_SANDBOX_VARIABLES"
 _COMMAND = "Correct the command, or start the job in the folder that it is meant for"
-_OFFLINE = "Checks have no network: download what they need with `prepare`"
-_MIRROR = "Set the mirror or proxy in the tool settings of the worker's user; see `convoy doctor`"
+_OFFLINE = "Checks have no network: download what they need with `prepare` (--prepare)"
+_MIRROR = "Check the network and the user-level mirror settings; CONVOY_SANDBOX_MIRRORS adds private hosts"
 _UNKNOWN = (
     "If it works in your shell, add what the sandbox lacks to the worker's CONVOY_SANDBOX_PATHS or "
     "CONVOY_SANDBOX_VARIABLES"
@@ -83,7 +83,7 @@ def diagnose_check(command: str, exit_code: int, output: str) -> Diagnosis:
 def remedy_for_prepare(command: str, output: str) -> str:
     """Return the remedy for a failed `prepare`, which differs from a check in having a network."""
     remedy = diagnose_check(command, 1, output).remedy
-    return _MIRROR if remedy == _OFFLINE else remedy
+    return _MIRROR if remedy == _OFFLINE or "CONVOY_SANDBOX_MIRRORS" in output else remedy
 
 
 def _search(rules: tuple[tuple[str, str], ...], command: str, output: str) -> tuple[str, str] | None:

@@ -1,0 +1,168 @@
+"""`convoy init`: detects a project's commands, tries them, and writes convoy.toml."""
+
+import asyncio
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.cli.command_text import printed_log, readable
+from codeconvoy.orchestrator.cli.common import Panel, plain, stderr, stdout
+from codeconvoy.orchestrator.cli.starting_point import (
+    AgentOption,
+    BudgetOption,
+    CheckOption,
+    NoPreflightOption,
+    ParallelOption,
+    PrepareOption,
+    UncommittedOption,
+    starting_point,
+)
+from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.jobs.job_file import problems, spec_of_goals
+from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults, render_defaults
+from codeconvoy.orchestrator.project.kinds import detect_kinds
+from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
+from codeconvoy.orchestrator.project.manifests import ProjectFiles
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.roles.factory import check_declared
+from codeconvoy.workers.tasks.preflight import run_preflight
+
+DEFAULT_BUDGET = 20.0
+"""Dollars for each job."""
+
+
+def init(
+    *,
+    agent: AgentOption = None,
+    prepare: PrepareOption = None,
+    check: CheckOption = None,
+    budget: BudgetOption = None,
+    parallel: ParallelOption = None,
+    include_uncommitted: UncommittedOption = False,
+    no_preflight: NoPreflightOption = False,
+    force: Annotated[bool, typer.Option("--force", help="Replace an existing convoy.toml.")] = False,
+) -> None:
+    """Set up this project, so that `convoy run "GOAL"` needs no options.
+
+    Detects how the project is installed and tested, tries both commands in the sandbox, and writes them to
+    convoy.toml with an agent and a budget. Options override what is detected. No model is called.
+
+    ```sh
+    convoy init
+    convoy init --agent codex --check "make test"
+    ```
+    """
+    settings = load_settings()
+    start = starting_point(settings.cache, include_uncommitted=include_uncommitted)
+    path = start.path / FILE_NAME
+    if os.path.lexists(path) and not force:
+        raise BadInput(os.path.relpath(path), "it exists already", "Edit it, or replace it with --force")
+    roles = roles_of(settings)
+    agents = tuple(agent or [_choose_agent(settings, roles)])
+    budget = _choose_budget(agents, budget, roles)
+    tree = local_tree(settings, start.repository, start.ref)
+    found = JobDefaults()
+    if prepare is None or check is None:
+        found = _detect(tree, start.directory, is_needed=prepare is None and check is None)
+    chosen = found.overridden(
+        agent=agents if len(agents) > 1 else agents[0],
+        prepare=prepare,
+        check=check,
+        budget=budget,
+        parallel=parallel,
+    )
+    if not chosen.check:
+        stderr().print(
+            "Warning: there is no check, so the work of agents is not tested. Set one with --check"
+        )
+    if not no_preflight and (chosen.prepare or chosen.check):
+        _try_commands(settings, tree, start.directory, chosen)
+    _write(path, render_defaults(chosen))
+    stdout().print('Next: convoy run "your first goal" "your second goal"')
+
+
+def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:
+    """Return the first coding agent that can run here, or else the first one, with a warning."""
+    credentials = credentials_of(settings, roles, os.environ)
+    unusable: dict[str, BadInput] = {}
+    for role in (role for role in roles.values() if not role.needs_path):
+        try:
+            check_declared(role, credentials)
+        except BadInput as bad:
+            unusable[role.name] = bad
+        else:
+            return role.name
+    if not unusable:
+        raise BadInput("--agent", "no role is a coding agent", "Add one to the roles file (CONVOY_ROLES)")
+    name, why = next(iter(unusable.items()))
+    stderr().print(plain(f"Warning: no coding agent can run here yet (see `convoy roles`). {name}: {why}"))
+    return name
+
+
+def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[str, Role]) -> float:
+    """Check the agents and the budget as a job would. The default is dropped if it can't be enforced."""
+
+    def problem(usd: float) -> BadInput | None:
+        return next(problems(spec_of_goals(Path.cwd(), ["goal"] * len(agents), agents, usd=usd), roles), None)
+
+    if (bad := problem(0)) is not None:
+        raise BadInput("--agent", bad.reason, bad.remedy)
+    budget = DEFAULT_BUDGET if given is None else given
+    if (bad := problem(budget)) is None:
+        return budget
+    if given is not None:
+        raise BadInput("--budget", bad.reason, bad.remedy)
+    stderr().print(plain(f"Warning: jobs will have no budget: {bad.reason}"))
+    return 0.0
+
+
+def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> JobDefaults:
+    prefix = f"{directory}/" if directory else ""
+    paths = {path.removeprefix(prefix) for path in tree.files if path.startswith(prefix)}
+    kinds = detect_kinds(ProjectFiles(paths, lambda path: tree.contents.read(tree.files[prefix + path].blob)))
+    if not kinds and is_needed:
+        reason = "this folder has no committed manifest of Python, Node, Go, Rust or Maven"
+        raise BadInput("project", reason, "Run it in the project's folder, or give --prepare and --check")
+    if not kinds:
+        return JobDefaults()
+    first, *others = kinds
+    stderr().print(f"Detected: {first.name}")
+    for kind in others:
+        commands = "; ".join(filter(None, (kind.prepare, kind.check)))
+        stderr().print(plain(f"Also found, and not set up: {kind.name} ({commands})"))
+    return JobDefaults(prepare=first.prepare, check=first.check)
+
+
+def _try_commands(settings: Settings, tree: SnapshotTree, directory: str, chosen: JobDefaults) -> None:
+    commands = local_commands(settings, directory, printed_log())
+    result = asyncio.run(run_preflight(commands, tree, chosen.prepare, chosen.check))
+    if not result.executed:
+        remedy = f"{result.remedy}. Other commands can be given with --prepare and --check"
+        raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
+    stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))
+    if result.remedy:
+        stderr().print(plain(f"{result.remedy}. `convoy shell` opens the same sandbox"))
+
+
+def _write(path: Path, text: str) -> None:
+    """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
+    name, new = os.path.relpath(path), path.with_name(f".{path.name}.{os.getpid()}")
+    try:
+        with new.open("x", encoding="utf-8") as file:
+            file.write(text)
+        new.replace(path)
+    except (OSError, UnicodeError) as error:
+        new.unlink(missing_ok=True)
+        raise BadInput(name, f"it can't be written: {error}", "Check the folder and the options") from error
+    stdout().print(plain(f"Wrote {name}:\n\n{text}"), soft_wrap=True)
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    app.command(rich_help_panel=Panel.START)(init)

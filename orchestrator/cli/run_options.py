@@ -1,0 +1,105 @@
+"""Makes a job of the arguments of `convoy run`: goals with the project's defaults, or a job file."""
+
+import os
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.cli.starting_point import choose_ref, project_defaults, starting_point
+from codeconvoy.orchestrator.jobs.job_file import load, spec_of_goals
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec
+
+_PATH = re.compile(r"\S*\.(?:ya?ml|json)|[\w~./-]*[./][\w-]+", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunOptions:
+    """The options of `convoy run`. None stands for an absent option, so an empty one overrides a default."""
+
+    agent: tuple[str, ...] | None = None
+    check: str | None = None
+    prepare: str | None = None
+    budget: float | None = None
+    parallel: int | None = None
+    workspace: str = ""
+    include_uncommitted: bool = False
+    no_preflight: bool = False
+
+
+def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
+    """Return the job that a command line asks for.
+
+    Raises:
+        BadInput: the arguments are neither goals for an agent nor one job file.
+    """
+    if options.agent or not any(map(_is_meant_as_file, arguments)):
+        spec = _spec_of_goals(arguments, options, cache)
+    elif len(arguments) == 1 and os.path.exists(arguments[0]):
+        spec = spec_of_file(Path(arguments[0]), options, cache)
+    else:
+        raise _no_job_file(arguments)
+    return msgspec.structs.replace(spec, preflight=spec.preflight and not options.no_preflight)
+
+
+def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
+    """Return the job of a job file. It is complete, so convoy.toml does not apply."""
+    if options.check or options.prepare or options.budget or options.workspace:
+        remedy = "Set check, prepare, budget and workspace in the job file"
+        raise BadInput("JOB.yaml", "--check, --prepare, --budget and --workspace need --agent", remedy)
+    spec = load(path)
+    include = options.include_uncommitted
+    ref = choose_ref(spec.repository, spec.ref, cache, include_uncommitted=include, job_file=path.resolve())
+    return msgspec.structs.replace(spec, ref=ref, parallel=options.parallel or spec.parallel)
+
+
+def check_goals(goals: Sequence[str]) -> None:
+    """Refuse goals that no agent could understand.
+
+    Raises:
+        BadInput: one is empty, or is a job file.
+    """
+    for goal in goals:
+        if not goal.strip():
+            raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")
+        if goal.endswith((".yaml", ".yml")) and os.path.exists(goal):
+            remedy = "Leave out --agent: the job file names the roles"
+            raise BadInput("GOAL", f"{goal!r} is a file, not a goal", remedy)
+
+
+def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
+    folder, defaults = project_defaults()
+    if not (options.agent or defaults.agents):
+        raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
+    check_goals(goals)
+    start = starting_point(cache, include_uncommitted=options.include_uncommitted)
+    chosen = defaults.moved(folder, start.path).overridden(
+        agent=options.agent,
+        check=options.check,
+        prepare=options.prepare,
+        budget=options.budget,
+        parallel=options.parallel,
+    )
+    spec = spec_of_goals(
+        Path(start.repository),
+        goals,
+        chosen.agents,
+        check=chosen.check,
+        prepare=chosen.prepare,
+        usd=chosen.budget,
+        workspace=options.workspace,
+    )
+    return msgspec.structs.replace(spec, ref=start.ref, directory=start.directory, parallel=chosen.parallel)
+
+
+def _is_meant_as_file(argument: str) -> bool:
+    """Return whether an argument is a path. A misspelled job file must not become a goal that is paid for."""
+    return os.path.exists(argument) or _PATH.fullmatch(argument) is not None
+
+
+def _no_job_file(arguments: Sequence[str], hint: str = "") -> BadInput:
+    reason = "one job file is expected" if len(arguments) > 1 else f"there is no file {arguments[0]!r}"
+    return BadInput("JOB.yaml", reason, f"Check the path, or use --agent NAME to give goals{hint}")

@@ -1,0 +1,101 @@
+"""Reads and writes convoy.toml, the defaults of `convoy run GOAL…`.
+
+The file comes with a repository, so it is not trusted: it holds only what any job may ask for.
+"""
+
+import json
+import os
+import shlex
+import tomllib
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+
+from codeconvoy.orchestrator.jobs.job_yaml import did_you_mean
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import MAX_PARALLEL
+
+FILE_NAME = "convoy.toml"
+MAX_BYTES = 64 * 1024
+_MEANINGS = {
+    "agent": "The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
+    "prepare": "The command that installs what the project depends on. It has a network.",
+    "check": "The command that the result must pass. It has no network.",
+    "budget": "The most dollars that one job may cost; 0 means no limit.",
+    "parallel": f"How many agents work at once, up to {MAX_PARALLEL}.",
+}
+
+
+class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The keys of convoy.toml. Each has an option of `convoy run` with the same name."""
+
+    agent: str | tuple[str, ...] = ()
+    prepare: str = ""
+    check: str = ""
+    budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
+    parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
+
+    @property
+    def agents(self) -> tuple[str, ...]:
+        """The roles of the coding agents."""
+        return (self.agent,) if isinstance(self.agent, str) else tuple(self.agent)
+
+    def overridden(self, **options: object) -> "JobDefaults":
+        """Return the defaults with the options of a command line. None stands for an absent option."""
+        given = {name: value for name, value in options.items() if value is not None}
+        return msgspec.structs.replace(self, **given)
+
+    def moved(self, folder: Path, start: Path) -> "JobDefaults":
+        """Return a folder's defaults for a job that starts elsewhere: the commands change to the folder."""
+        prefix = "" if folder == start else f"cd {shlex.quote(os.path.relpath(folder, start))} && "
+        commands = {"prepare": self.prepare, "check": self.check}
+        return self.overridden(**{name: prefix + line for name, line in commands.items() if line})
+
+
+def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:
+    """Read the nearest convoy.toml between a folder and the top of its repository, if there is one.
+
+    Raises:
+        BadInput: the file is invalid.
+    """
+    for folder in (here, *here.parents):
+        if folder.is_relative_to(root) and os.path.lexists(path := folder / FILE_NAME):
+            return path, read_defaults(path)
+    return None, JobDefaults()
+
+
+def read_defaults(path: Path) -> JobDefaults:
+    """Read a convoy.toml.
+
+    Raises:
+        BadInput: the file can't be read, or has an unknown key or an invalid value.
+    """
+    remedy = "Correct it, or replace it: convoy init --force"
+    try:
+        if not path.is_file() or path.stat().st_size > MAX_BYTES:
+            raise BadInput(str(path), f"it is not a regular file of at most {MAX_BYTES:,} bytes", remedy)
+        values = tomllib.loads(path.read_text(encoding="utf-8-sig"))
+    except (OSError, ValueError, RecursionError) as error:
+        raise BadInput(str(path), f"it can't be read as TOML: {error}", remedy) from error
+    for key, value in values.items():
+        if key not in _MEANINGS:
+            reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"
+            raise BadInput(str(path), reason, did_you_mean(key, _MEANINGS))
+        try:
+            msgspec.convert({key: value}, JobDefaults)
+        except msgspec.ValidationError as error:
+            raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {_MEANINGS[key]}") from error
+        if isinstance(value, str) and "\0" in value:
+            raise BadInput(str(path), f"{key} contains a NUL character", remedy)
+    return msgspec.convert(values, JobDefaults)
+
+
+def render_defaults(defaults: JobDefaults) -> str:
+    """Return the text of a convoy.toml, with a comment on each key."""
+    parts = ['# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n']
+    for key, value in msgspec.to_builtins(defaults).items():
+        # JSON's strings, numbers and arrays are valid TOML, except that TOML escapes DEL too.
+        text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+        parts.append(f"# {_MEANINGS[key]}\n{key} = {text}\n")
+    return "\n".join(parts)

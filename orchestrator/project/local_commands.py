@@ -1,0 +1,22 @@
+"""Runs commands without a fleet, in the sandbox that a worker with the same settings would give them."""
+
+from codeconvoy.orchestrator.fleet.connection import hosts_of
+from codeconvoy.orchestrator.fleet.sandboxes import preparations_of
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree, read_commit
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+
+
+def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
+    """Read the files that a new workspace at this ref would begin with."""
+    return read_commit(repository, ref, settings.cache)
+
+
+def local_commands(settings: Settings, directory: str, log: CommandLog) -> SnapshotCommands:
+    """Return the runner of commands. It shares the results of `prepare` with the workers of this machine."""
+    refused = hosts_of(settings.kafka, settings.redis)
+    preparations = preparations_of(
+        settings.sandbox, settings.cache, refused, unsandboxed=settings.unsandboxed
+    )
+    return SnapshotCommands(preparations, directory=directory, log=log)

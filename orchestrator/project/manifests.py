@@ -1,0 +1,51 @@
+"""What the detection of a project's kind reads, and what it returns."""
+
+import json
+import tomllib
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from codeconvoy.schemas.errors import BadInput
+
+
+@dataclass(frozen=True, slots=True)
+class ProjectKind:
+    """A kind of project, with its usual commands. `prepare` downloads all that the check needs."""
+
+    name: str
+    prepare: str
+    check: str
+    """Empty if the project has no tests."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProjectFiles:
+    """The files of a project, by their paths from its folder."""
+
+    paths: Collection[str]
+    read: Callable[[str], bytes]
+
+    def has(self, *paths: str) -> bool:
+        """Return whether any of these files exists."""
+        return any(path in self.paths for path in paths)
+
+    def text(self, path: str) -> str:
+        """Return the text of a file; empty if it does not exist."""
+        return self.read(path).decode("utf-8-sig", "replace") if self.has(path) else ""
+
+    def table(self, path: str, *keys: str) -> Mapping[str, Any]:
+        """Return a nested table of a TOML or JSON file; empty if there is none.
+
+        Raises:
+            BadInput: the file does not parse.
+        """
+        text = self.text(path)
+        try:
+            found = json.loads(text or "{}") if path.endswith(".json") else tomllib.loads(text)
+        except (ValueError, RecursionError) as error:
+            remedy = "Correct it, or give the commands with --prepare and --check"
+            raise BadInput(path, f"it does not parse: {error}", remedy) from error
+        for key in keys:
+            found = found.get(key) if isinstance(found, dict) else None
+        return found if isinstance(found, dict) else {}

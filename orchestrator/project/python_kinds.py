@@ -1,0 +1,118 @@
+"""Detects how a Python project is installed (uv, Poetry or pip) and tested (pytest, unittest or Django)."""
+
+import re
+import shlex
+from collections.abc import Mapping
+from pathlib import PurePosixPath
+
+from codeconvoy.orchestrator.project.manifests import ProjectFiles, ProjectKind
+
+_PYPROJECT = "pyproject.toml"
+_FOR_TESTS = ("test", "tests", "testing", "dev")
+"""Usual names of the group, extra or requirements file for tests, the most specific first."""
+_TEST_FILE = re.compile(r"(?:.*/)?(?:test_[^/]*|[^/]*_test|tests?)\.py")
+_REQUIREMENTS = (
+    "requirements-{}.txt",
+    "requirements_{}.txt",
+    "{}-requirements.txt",
+    "{}_requirements.txt",
+    "requirements/{}.txt",
+    "{}/requirements.txt",
+)
+
+
+def detect_python(files: ProjectFiles) -> ProjectKind | None:
+    """Return the kind of a Python project; None for other projects."""
+    tools = files.table(_PYPROJECT, "tool")
+    if files.has("uv.lock") or ("uv" in tools and not files.has("poetry.lock")):
+        return _uv(files)
+    if files.has("poetry.lock") or "poetry" in tools:
+        return _poetry(files)
+    if files.has(_PYPROJECT, "setup.py") or _requirements(files):
+        return _pip(files)
+    return None
+
+
+def _uv(files: ProjectFiles) -> ProjectKind:
+    argv = ["uv", "sync"]
+    if group := _for_tests(files.table(_PYPROJECT, "dependency-groups")):
+        argv += [] if group == "dev" else ["--group", group]
+    if extra := _extra(files):
+        argv += ["--extra", extra]
+    prepare = shlex.join(argv) + (" && uv pip install pytest" if _lacks_pytest(files, "uv.lock") else "")
+    return ProjectKind("Python with uv", prepare, _check(files, "uv run --no-sync python"))
+
+
+def _poetry(files: ProjectFiles) -> ProjectKind:
+    argv = ["poetry", "install"]
+    if group := _for_tests(files.table(_PYPROJECT, "tool", "poetry", "group")):
+        argv += ["--with", group]
+    if extra := _extra(files) or _for_tests(files.table(_PYPROJECT, "tool", "poetry", "extras")):
+        argv += ["--extras", extra]
+    further = " && poetry run pip install pytest" if _lacks_pytest(files, "poetry.lock") else ""
+    return ProjectKind("Python with Poetry", shlex.join(argv) + further, _check(files, "poetry run python"))
+
+
+def _pip(files: ProjectFiles) -> ProjectKind:
+    steps = ["python3 -m venv .venv"]
+    wanted = [part for path in _requirements(files) for part in ("-r", path)]
+    if files.has("setup.py") or files.table(_PYPROJECT).keys() & {"project", "build-system"}:
+        extra = _extra(files) or _setuptools_extra(files)
+        wanted += ["-e", f".[{extra}]" if extra else "."]
+    if group := _for_tests(files.table(_PYPROJECT, "dependency-groups")):
+        steps.append(".venv/bin/pip install 'pip>=25.1'")  # the first version with --group
+        wanted += ["--group", group]
+    if _uses_pytest(files):
+        wanted.append("pytest")
+    if wanted:
+        steps.append(f".venv/bin/pip install {shlex.join(wanted)}")
+    return ProjectKind("Python with pip", " && ".join(steps), _check(files, ".venv/bin/python"))
+
+
+def _for_tests(groups: Mapping[str, object]) -> str:
+    """Return the name of the group of dependencies that tests need; empty if there is none."""
+    usual = [name for name in _FOR_TESTS if name in groups]
+    with_pytest = [name for name in (*usual, *groups) if "pytest" in str(groups[name])]
+    return next(iter(with_pytest or usual), "")
+
+
+def _extra(files: ProjectFiles) -> str:
+    return _for_tests(files.table(_PYPROJECT, "project", "optional-dependencies"))
+
+
+def _setuptools_extra(files: ProjectFiles) -> str:
+    """Guess from the text, since setup.py must not run here. pip only warns of an unknown extra."""
+    text = "\n".join(files.text(name).partition("extras_require")[2] for name in ("setup.cfg", "setup.py"))
+    return next((name for name in _FOR_TESTS if re.search(rf"""\b{name}['"]?\s*[:=]""", text)), "")
+
+
+def _requirements(files: ProjectFiles) -> list[str]:
+    for_tests = [
+        path for name in _FOR_TESTS for form in _REQUIREMENTS if files.has(path := form.format(name))
+    ]
+    return [path for path in ("requirements.txt", *for_tests[:1]) if files.has(path)]
+
+
+def _tests(files: ProjectFiles) -> list[str]:
+    return sorted(filter(_TEST_FILE.fullmatch, files.paths))
+
+
+def _uses_pytest(files: ProjectFiles) -> bool:
+    """Return whether pytest runs the tests. It also finds those of unittest, except in Django projects."""
+    settings = (_PYPROJECT, "pytest.ini", "setup.cfg", "tox.ini", *_requirements(files))
+    if any("pytest" in files.text(path) for path in settings):
+        return bool(_tests(files))
+    return not files.has("manage.py") and any("_" in PurePosixPath(path).stem for path in _tests(files))
+
+
+def _lacks_pytest(files: ProjectFiles, lock: str) -> bool:
+    is_declared = re.search(r"""(?m)(?:^|["'])pytest\b""", files.text(lock) or files.text(_PYPROJECT))
+    return _uses_pytest(files) and not is_declared
+
+
+def _check(files: ProjectFiles, python: str) -> str:
+    if _uses_pytest(files):
+        return f"{python} -m pytest"
+    if files.has("manage.py"):
+        return f"{python} manage.py test"
+    return f"{python} -m unittest {shlex.join(tests)}" if (tests := _tests(files)) else ""

@@ -1,0 +1,140 @@
+"""Finds the uncommitted changes of a working tree, and makes a commit of them that no ref points to.
+
+The user's index, files and refs are never written. As everywhere, the repository's own settings choose no
+program to run: its hooks, its file system monitor and its filters are off.
+"""
+
+import os
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path, PurePath
+
+import pygit2
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.source import Source
+
+MESSAGE = "Uncommitted changes"
+_OPTION = "--include-uncommitted"
+_SUBMODULE = "160000 "
+
+
+def find_root(directory: Path) -> Path:
+    """Return the top of the working tree around a directory, or the directory if it is in none."""
+    return next((one for one in (directory, *directory.parents) if os.path.exists(one / ".git")), directory)
+
+
+def start_folder(source: Source, folder: PurePath) -> str:
+    """Return a folder as the `directory` of a job. If the commit lacks it, return its nearest parent."""
+    tree = source.repo[source.commit].peel(pygit2.Tree)
+    paths = (str(one) for one in (folder, *folder.parents) if one.parts)
+    return next(
+        (path for path in paths if is_normal(path) and path in tree and tree[path].type_str == "tree"), ""
+    )
+
+
+class WorkingTree:
+    """A working tree with at least one commit. If git fails, the methods raise `BadInput`."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._overrides: Mapping[str, str] = {}
+        self._overrides = self._filter_overrides()
+
+    def changes(self) -> list[str]:
+        """Return the paths that differ from HEAD, including new files that git does not ignore.
+
+        A path that ends with a slash is another repository: a nested one, or a submodule with changes.
+        """
+        options = ("--porcelain", "--no-renames", "--untracked-files=all", "--ignore-submodules=dirty")
+        paths = {line[3:] for line in self._list("status", *options)}
+        for line in self._list("ls-files", "--stage") if (self._root / ".gitmodules").exists() else ():
+            path = line.partition("\t")[2]
+            is_submodule = line.startswith(_SUBMODULE) and (self._root / path / ".git").exists()
+            if is_submodule and WorkingTree(self._root / path).changes():
+                paths.add(f"{path}/")
+        return sorted(paths)
+
+    def commit(self, paths: Sequence[str]) -> str:
+        """Commit these changes on top of HEAD, and return the id. Untouched files give the same id again."""
+        self._check_committable(paths)
+        with tempfile.TemporaryDirectory() as scratch:
+            index = {"GIT_INDEX_FILE": os.path.join(scratch, "index")}
+            self._git("read-tree", "HEAD", variables=index)
+            # Removals come first, since a file may have taken the place of a folder, or the reverse.
+            present = dict.fromkeys(filter(self._is_present, paths))
+            gone = [path for path in paths if path not in present]
+            self._git("update-index", "--force-remove", "-z", "--stdin", paths=gone, variables=index)
+            self._git("update-index", "--add", "-z", "--stdin", paths=list(present), variables=index)
+            tree = self._git("write-tree", variables=index).strip()
+        identity = self._identity(list(present))
+        arguments = ("commit-tree", "--no-gpg-sign", "-p", "HEAD", "-m", MESSAGE, tree)
+        return self._git(*arguments, variables=identity).strip()
+
+    def _is_present(self, path: str) -> bool:
+        """Return whether a file, a symlink or a submodule is at this path, and not behind a symlink."""
+        full = self._root.resolve() / path
+        is_entry = full.is_symlink() or full.is_file() or (full / ".git").exists()
+        return is_entry and os.path.realpath(full.parent) == str(full.parent)
+
+    def _check_committable(self, paths: Sequence[str]) -> None:
+        if unmerged := self._list("ls-files", "--unmerged"):
+            path = unmerged[0].partition("\t")[2]
+            raise BadInput(_OPTION, f"{path!r} has an unresolved conflict", "Resolve it, and `git add` it")
+        for path in paths:
+            if path.endswith("/"):
+                reason = f"the changes in {path!r} belong to another repository"
+                raise BadInput(_OPTION, reason, "Commit them in their submodule, or ignore the folder")
+        found = self._list("check-attr", "--stdin", "filter", paths=paths)
+        for path, name in zip(found[::3], found[2::3], strict=True):
+            # Without its filter, a file that git would encrypt would be committed in plain text.
+            if any(self._overrides.get(f"filter.{name}.{key}") == "" for key in ("clean", "process")):
+                reason = f"{path!r} needs the filter {name!r} of the repository's own settings"
+                raise BadInput(_OPTION, reason, "Commit this file yourself")
+
+    def _identity(self, paths: Sequence[str]) -> dict[str, str]:
+        """Return the user as author and committer, at the time of the last edit."""
+        head = int(self._git("rev-list", "--timestamp", "-1", "HEAD", "--").split()[0])
+        edited = max([head, *(int((self._root / path).lstat().st_mtime) for path in paths)])
+        name = self._git("config", "--default", "codeconvoy", "user.name").strip()
+        email = self._git("config", "--default", "", "user.email").strip()
+        return {
+            f"GIT_{who}_{what}": os.environ.get(f"GIT_{who}_{what}", value)
+            for who in ("AUTHOR", "COMMITTER")
+            for what, value in (("NAME", name), ("EMAIL", email), ("DATE", f"@{edited} +0000"))
+        }
+
+    def _filter_overrides(self) -> dict[str, str]:
+        """Return settings that reset the repository's own filters to the user's, or turn them off."""
+        listed = self._list("config", "--list", "--show-scope")
+        personal: dict[str, str] = {}
+        overrides: dict[str, str] = {}
+        for scope, setting in zip(listed[::2], listed[1::2], strict=True):
+            key, _, value = setting.partition("\n")
+            if scope not in ("local", "worktree"):
+                personal[key] = value
+            elif key.startswith("filter."):
+                overrides[key] = personal.get(key, "")
+        return overrides
+
+    def _list(self, command: str, *options: str, paths: Sequence[str] = ()) -> list[str]:
+        return self._git(command, "-z", *options, paths=paths).split("\0")[:-1]
+
+    def _git(
+        self, *arguments: str, paths: Sequence[str] = (), variables: Mapping[str, str] | None = None
+    ) -> str:
+        settings = {**self._overrides, "core.splitIndex": "false"}
+        first = int(os.environ.get("GIT_CONFIG_COUNT") or 0)
+        # Without GIT_OPTIONAL_LOCKS=0, `git status` rewrites the index.
+        further = {"GIT_OPTIONAL_LOCKS": "0", "GIT_CONFIG_COUNT": str(first + len(settings))}
+        for number, (key, value) in enumerate(settings.items(), first):
+            further |= {f"GIT_CONFIG_KEY_{number}": key, f"GIT_CONFIG_VALUE_{number}": value}
+        further.update(variables or {})
+        given = b"".join(os.fsencode(path) + b"\0" for path in paths)
+        try:
+            return git(None, ["-C", str(self._root), *arguments], given=given, further=further)
+        except GitFailed as failed:
+            reason = f"its uncommitted changes can't be read: {failed.reason}"
+            raise BadInput("repository", reason, "See whether `git status` works there") from failed

@@ -1,0 +1,100 @@
+"""`convoy shell` and `convoy init`, which use the sandbox without a fleet."""
+
+import os
+import select
+import subprocess
+import sys
+import termios
+import tomllib
+
+import pytest
+
+from tests.support.command_line import SECONDS, Command
+from tests.support.git_repos import commit, repository
+
+PACKAGE = b'{"name": "shop", "version": "1.0.0", "scripts": {"test": "cat a.txt"}}'
+
+
+@pytest.fixture
+def web(tmp_path):
+    files = {".gitignore": b"deps/\n", "web/a.txt": b"committed\n", "web/package.json": PACKAGE}
+    return repository(tmp_path / "repo", files) / "web"
+
+
+@pytest.fixture
+def environment(tmp_path):
+    (tmp_path / "home").mkdir()
+    return {"PATH": os.environ["PATH"], "HOME": str(tmp_path / "home"), "PRIVATE": "leaked"}
+
+
+@pytest.fixture
+def convoy(web, environment):
+    return lambda *arguments: Command(web, arguments, environment).end()
+
+
+def test_a_command_runs_on_a_prepared_copy_of_the_commit(convoy, web):
+    (web / "convoy.toml").write_text('prepare = "echo installing; mkdir deps; echo made > deps/x"')
+    (web / "a.txt").write_text("edited\n")
+    done = convoy("shell", "cat a.txt deps/x; echo $PRIVATE; rm a.txt; exit 7")
+    assert (done.returncode, done.stdout) == (7, "committed\nmade\n\n"), done.stderr
+    assert "installing\n" in done.stderr
+    assert "left out: web/a.txt" in done.stderr
+    assert convoy("shell", "--include-uncommitted", "head", "-c", "4", "a.txt").stdout == "edit"
+    commit(web, {})
+    assert convoy("shell", "--ref", "HEAD^", "cat a.txt").stdout == "committed\n"
+
+
+def test_the_shell_has_a_terminal_in_which_ctrl_c_stops_only_the_command(web, environment):
+    outer, inner = os.openpty()
+    termios.tcsetwinsize(inner, (31, 101))
+    settings, shown = termios.tcgetattr(inner), bytearray()
+
+    def expect(text):
+        while text not in shown:
+            assert select.select([outer], [], [], SECONDS)[0], shown
+            shown.extend(os.read(outer, 4096))
+        del shown[: shown.index(text) + len(text)]
+
+    argv = [sys.executable, "-m", "codeconvoy.orchestrator", "shell"]
+    with subprocess.Popen(argv, cwd=web, env=environment, stdin=inner, stdout=inner, stderr=inner) as process:
+        try:
+            expect(b"(sandbox) /checkout/web$ ")
+            os.write(outer, b"stty size | cat - /dev/tty\n")
+            expect(b"31 101")
+            os.write(outer, b"\x03")
+            expect(b"(sandbox)")
+            os.write(outer, b"exit $?\n")
+            assert process.wait(SECONDS) == 130
+            assert termios.tcgetattr(inner) == settings
+        finally:
+            process.kill()
+            os.close(outer)
+            os.close(inner)
+
+
+def test_init_tries_what_it_has_detected_and_keeps_an_existing_file(convoy, web):
+    done = convoy("init", "--prepare", "")
+    assert "the check passes" in done.stderr
+    assert "--force" in convoy("init", "--check", "true").stderr
+    written = tomllib.loads((web / "convoy.toml").read_text())
+    assert (written["check"], written["budget"]) == ("npm run test", 20)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (("--check", "no-such-tool"), "CONVOY_SANDBOX_PATHS"),
+        (("--agent", "codx"), "Did you mean codex?"),
+        (("--budget", "inf"), "out of range"),
+    ],
+)
+def test_init_writes_nothing_that_no_job_could_use(convoy, web, options, message):
+    done = convoy("init", "--prepare", "", *options)
+    assert (done.returncode, message in done.stderr) == (2, True), done.stderr
+    assert not (web / "convoy.toml").exists()
+
+
+def test_init_does_not_write_through_a_symlink(convoy, web):
+    (web / "convoy.toml").symlink_to("a.txt")
+    assert convoy("init", "--force", "--no-preflight").returncode == 0
+    assert (web / "a.txt").read_text() == "committed\n"

@@ -1,0 +1,93 @@
+"""The preflight distinguishes a check that can't start from one that fails."""
+
+import asyncio
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.diagnosis import diagnose_check
+from codeconvoy.workers.tasks.preflight import run_preflight
+from tests.support.git_repos import repository
+
+
+def preflight(tmp_path, check, prepare="", directory="", seconds=60):
+    repo = repository(tmp_path / "repo", {"test.sh": b"true\n"})
+    settings = load_settings(cache=tmp_path / "cache")
+    commands = local_commands(settings, directory, CommandLog())
+    return asyncio.run(
+        run_preflight(commands, local_tree(settings, str(repo), "HEAD"), prepare, check, seconds)
+    )
+
+
+@pytest.mark.parametrize(
+    ("check", "cause", "remedy"),
+    [
+        ("no-such-tool -v", "no-such-tool", "CONVOY_SANDBOX_PATHS"),
+        ("no-such-tool | grep ok", "no-such-tool", "CONVOY_SANDBOX_PATHS"),
+        (".venv/bin/pytest", ".venv/bin/pytest", "prepare"),
+        ("./test.sh", "Permission denied", "executable"),
+        ("python3 -m no_such_runner", "No module named no_such_runner", "prepare"),
+        ('test "${DATABASE_URL?}"', "DATABASE_URL", "CONVOY_SANDBOX_VARIABLES"),
+        ("if then", "yntax error", "Correct the command"),
+    ],
+)
+def test_a_check_that_cannot_start_has_a_cause_and_a_remedy(tmp_path, check, cause, remedy):
+    result = preflight(tmp_path, check)
+    assert not result.executed
+    assert cause in result.reason
+    assert remedy in result.remedy
+
+
+def test_a_failing_check_has_started(tmp_path):
+    result = preflight(tmp_path, "echo 1 failed; exit 1")
+    assert (result.executed, result.passed) == (True, False)
+    assert result.reason == "the check fails before any change (exit status 1): 1 failed"
+
+
+def test_agents_do_not_wait_for_the_end_of_a_long_check(tmp_path):
+    result = preflight(tmp_path, "sleep 1000", seconds=0.2)
+    assert (result.executed, result.passed, result.remedy) == (True, False, "")
+
+
+def test_prepare_is_tried_without_a_check(tmp_path):
+    result = preflight(tmp_path, "", prepare="no-such-tool install")
+    assert not result.executed
+    assert "CONVOY_SANDBOX_PATHS" in result.remedy
+
+
+def test_a_missing_start_folder_is_named(tmp_path):
+    with pytest.raises(BadInput, match="no folder 'web'"):
+        preflight(tmp_path, "true", directory="web")
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "E   ModuleNotFoundError: No module named 'shop.cart'\n1 error",
+        "--- Captured stderr ---\n/bin/sh: 1: convert: not found\n1 failed",
+        "socket.gaierror: Temporary failure in name resolution\n1 failed, 80 passed",
+        "error[E0425]: cannot find function `total` in this scope",
+        "make: *** [Makefile:2: test] Error 1",
+    ],
+)
+def test_failures_that_a_job_may_fix_do_not_end_it(output):
+    assert diagnose_check("make test", 2, output).has_started
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        'a.go:3:8: example.org/b@v1.0.0: Get "https://proxy.example/example.org/b/@v/v1.0.0.zip": dial tcp',
+        "error: failed to get `itoa` as a dependency of package `shop v0.1.0 (/checkout)`",
+        "[\x1b[1;31mERROR\x1b[m] Plugin a:b:1 could not be resolved: Cannot access central in offline mode",
+        "npm error code EAI_AGAIN",
+        "error: Failed to fetch: `https://index.example/simple/pytest/`",
+    ],
+)
+def test_a_build_tool_that_needs_the_network_cannot_start(output):
+    found = diagnose_check("make test", 2, f"building\n{output}\nfailed")
+    assert not found.has_started
+    assert "no network" in found.remedy

@@ -1,0 +1,72 @@
+"""The commands that `convoy init` detects."""
+
+import pytest
+
+from codeconvoy.orchestrator.project.kinds import detect_kinds
+from codeconvoy.orchestrator.project.manifests import ProjectFiles
+from codeconvoy.schemas.errors import BadInput
+
+TESTS = {"tests/test_a.py": ""}
+NODE = {"package.json": '{"scripts": {"test": "vitest"}}'}
+PIP = "python3 -m venv .venv && .venv/bin/pip install"
+UV_PYTEST, PIP_PYTEST = "uv run --no-sync python -m pytest", ".venv/bin/python -m pytest"
+
+
+def detect(files):
+    return detect_kinds(ProjectFiles(files, lambda path: files[path].encode()))
+
+
+@pytest.mark.parametrize(
+    ("files", "prepare", "check"),
+    [
+        ({"uv.lock": 'name = "pytest"', **TESTS}, "uv sync", UV_PYTEST),
+        ({"uv.lock": "", **TESTS}, "uv sync && uv pip install pytest", UV_PYTEST),
+        (
+            {"pyproject.toml": '[tool.uv]\n[dependency-groups]\ndev = ["ruff"]\n"q a" = ["pytest"]', **TESTS},
+            "uv sync --group 'q a'",
+            UV_PYTEST,
+        ),
+        (
+            {"pyproject.toml": '[tool.poetry.group.test.dependencies]\npytest = "*"', **TESTS},
+            "poetry install --with test",
+            "poetry run python -m pytest",
+        ),
+        (
+            {"pyproject.toml": '[project.optional-dependencies]\ntests = ["pytest"]', **TESTS},
+            f"{PIP} -e '.[tests]' pytest",
+            PIP_PYTEST,
+        ),
+        ({"setup.py": "setup(extras_require={'dev': []})", **TESTS}, f"{PIP} -e '.[dev]' pytest", PIP_PYTEST),
+        ({"requirements/test.txt": "", **TESTS}, f"{PIP} -r requirements/test.txt pytest", PIP_PYTEST),
+        ({"setup.py": "", "test.py": ""}, f"{PIP} -e .", ".venv/bin/python -m unittest test.py"),
+        (
+            {"requirements.txt": "django", "manage.py": "", **TESTS},
+            f"{PIP} -r requirements.txt",
+            ".venv/bin/python manage.py test",
+        ),
+        ({**NODE, "package-lock.json": "", "requirements.txt": "mkdocs"}, "npm ci", "npm run test"),
+        ({**NODE, "pnpm-lock.yaml": ""}, "pnpm install", "pnpm run test"),
+        ({"package.json": '{"packageManager": "yarn@4.1.0"}'}, "yarn install", ""),
+        ({"package.json": "[]"}, "npm install --no-package-lock", ""),
+        ({"go.mod": "", **NODE}, "go mod download", "go test ./..."),
+        ({"go.mod": "", "vendor/modules.txt": ""}, "", "go test ./..."),
+        ({"Cargo.toml": '[workspace]\nmembers = ["a"]'}, "cargo fetch", "cargo test --offline --workspace"),
+        (
+            {"pom.xml": "", "mvnw": ""},
+            "./mvnw -B test -Dmaven.test.failure.ignore",
+            "./mvnw -B --offline test",
+        ),
+    ],
+)
+def test_the_commands_follow_the_manifests(files, prepare, check):
+    first = detect(files)[0]
+    assert (first.prepare, first.check) == (prepare, check)
+
+
+def test_manifests_of_subfolders_do_not_count():
+    assert detect({"web/package.json": "{}"}) == []
+
+
+def test_a_broken_manifest_is_named():
+    with pytest.raises(BadInput, match=r"package\.json: it does not parse"):
+        detect({"package.json": "{"})

@@ -18,11 +18,9 @@ from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, TaskKind, Tas
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
-from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.git.globs import compile_glob, compile_globs
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
-from codeconvoy.workers.llm.prices import unpriced
 
 STRATEGIES = frozenset(Strategy) - {Strategy.STRUCTURAL}
 """Ways to resolve a conflict that a job may name."""
@@ -348,8 +346,6 @@ def _prices(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         if "login" in role.options:
             reason = f"the role {role.name!r} uses a login: what it costs is known only afterwards"
             yield BadInput("budget", reason, "Leave out the budget, or give the role a key instead")
-        elif spec.budget.usd > 0 and (bad := unpriced(model_of(role))) is not None:
-            yield bad
 
 
 def _merges(spec: JobSpec) -> bool:

@@ -23,13 +23,14 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Bus, Outgoing
 from codeconvoy.workers.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.llm.budget import BudgetedProvider, Budgets, MeteredProvider, worst_of
+from codeconvoy.workers.llm.budget import BudgetedProvider, Budgets, MeteredProvider
 from codeconvoy.workers.llm.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.budget_state import BudgetState
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, Origin, Reply, Stop
 from codeconvoy.workers.llm.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.shared_state import RunCells
+from codeconvoy.workers.llm.worst_case import worst_of
 from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.projection.jobs import StoredJobs
 from codeconvoy.workers.projection.stored_fields import StoredFields
@@ -95,7 +96,9 @@ class Ground:
 
     def worker(self, metrics: ModelMetrics) -> BudgetedProvider:
         metered = MeteredProvider(self.model, ROLE, None, metrics)
-        return BudgetedProvider(RetryingProvider(metered), None, Budgets(self.cells, self.log(), metrics))
+        return BudgetedProvider(
+            RetryingProvider(metered), ROLE, None, Budgets(self.cells, self.log(), metrics)
+        )
 
     async def race(self, calls: int) -> int:
         """Every worker makes so many calls, or as many as it may; a call that has to wait comes again. How

@@ -5,7 +5,7 @@ import stat
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -144,9 +144,7 @@ def test_a_budget_ends_the_agent_at_once(place: Place) -> None:
         assert 0 < len(place.server.asked) < 3
         assert 0 < log.ledgers["j"].total.usd < budget.usd
 
-    place.server.model = lambda asked: __import__("dataclasses").replace(
-        editor(asked), usage=(100_000, 0, 10_000)
-    )
+    place.server.model = lambda asked: replace(editor(asked), usage=(130_000, 0, 4_000))
     with place.server:
         asyncio.run(test())
 

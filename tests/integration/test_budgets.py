@@ -24,11 +24,6 @@ model = "gpt-test"
 concurrency = 3
 options = {{ base_url = "{url}/v1", api = "responses", max_output_tokens = 500, \
 price_in = 1.0, price_cached = 0.1, price_out = 5.0 }}
-[roles.unpriced]
-kind = "edit"
-provider = "openai"
-model = "gpt-test"
-options = {{ base_url = "{url}/v1" }}
 """
 
 
@@ -49,24 +44,21 @@ def test_a_job_stops_at_its_budget_with_its_work_on_the_branch(
         "goal": f"improve it ({prefix})",
         "tasks": [{"role": "editor", "path": path} for path in FILES],
         "pipeline": {"generate": [], "review": [], "test": []},
-        "budget": {"usd": 0.04},
+        "budget": {"usd": 0.03},
     }
     with ModelServer(model=expensive, key=KEY) as server:
         roles, keys = ROLES.format(url=server.url), {"OPENAI_API_KEY": KEY}
         with Fleet(kafka, redis_server, prefix, tmp_path / "fleet", roles=roles, environment=keys) as fleet:
             fleet.share(*CORE, "editor")
-            unpriced = {**job, "tasks": [{"role": "unpriced", "path": FILES[0]}]}
-            refused = fleet.convoy("submit", fleet.job_file(unpriced))
             ended = fleet.run_job(job)
             report = fleet.audit()
     erase_prefix(redis_server, prefix)
-    assert refused.status == 2 and "price_in" in refused.err and "'unpriced'" in refused.err
     assert ended["status"] == "budget_exhausted", ended
-    assert "the budget is used up: $" in ended["reason"] and "of $0.04 spent" in ended["reason"]
+    assert "the budget is used up: $" in ended["reason"] and "of $0.03 spent" in ended["reason"]
     calls, done = len(server.asked), ended["changed"]["editor"]
     assert 0 < done < len(FILES) and calls == done
     assert ended["spent"]["calls"] == calls
-    assert ended["spent"]["usd"] == round(calls * COST / 1e6, 9) <= 0.04
+    assert ended["spent"]["usd"] == round(calls * COST / 1e6, 9) <= 0.03
     tree = {path: content.decode() for path, (_, content) in tree_of(repo, ended["branch"]).items()}
     assert sorted(tree) == sorted(FILES)
     assert sum(content == f"{CONTENT}{LINE}\n" for content in tree.values()) == done

@@ -64,7 +64,7 @@ REAL_ROLES = ("claude-code", "codex")
 SILENT = ("listening", "deaf")
 
 
-COSTLY = (100_000, 0, 10_000)
+COSTLY = (130_000, 0, 4_000)
 """Tokens of a reply that costs 0.45 dollars."""
 LOOK = (
     "printf '\\nplanted\\n' > /tmp/file; find / -path /proc -prune -o -path '/checkout/[!.]*' -prune -o "
@@ -365,7 +365,7 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
     ended = fleet.end(running).json()
     calls = sum("costly" in str(one.messages) for one in server.asked[begun:])
     assert (ended["status"], ended["spent"]["calls"]) == ("budget_exhausted", calls), ended
-    assert ended["spent"]["usd"] == pytest.approx(calls * 0.45) and 0 < calls * 0.45 <= 1.5
+    assert ended["spent"]["usd"] == pytest.approx(calls * 0.45, abs=1e-4) and 0 < calls * 0.45 <= 1.5
 
 
 def test_agents_begin_again_without_paying_twice(place: Place) -> None:

@@ -3,123 +3,28 @@
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import httpx2
 import pytest
-from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_spec import Budget
-from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.llm.certificates import trusted
-from codeconvoy.workers.llm.chain import Chain
-from codeconvoy.workers.llm.metrics import ModelMetrics
-from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
+from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
-from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
-from codeconvoy.workers.llm.servers import access_of
-from codeconvoy.workers.redact import MARK, Redactor
+from codeconvoy.workers.redact import MARK
 from tests.support.llm_server import CUT, STALL, Asked, ModelServer, status
-from tests.support.llm_shapes import APIS, Said, encoded, events, whole
-from tests.support.memory_budget_log import Log
+from tests.support.llm_shapes import Said, encoded, events, whole
+from tests.support.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
 
-KEY = "sk-the-real-key-0123456789abcdef"
-PROXIED = (*APIS, "gemini")
-PATHS = {"responses": "/v1/responses", "chat": "/v1/chat/completions", "messages": "/v1/messages"}
-PROVIDERS = {"messages": "anthropic", "gemini": "gemini"}
-LIMITS = {
-    "responses": "max_output_tokens",
-    "chat": "max_tokens",
-    "messages": "max_tokens",
-    "gemini": "maxOutputTokens",
-}
 COST = (60 * 3 + 40 * 3 + 7 * 15) / 1e6
 """Of a reply, in dollars: the server's prices know no discount for cached tokens."""
-
-
-@dataclass
-class Client:
-    """A client in a sandbox."""
-
-    api: str
-    http: httpx2.AsyncClient
-    calls: AgentCalls
-
-    def path(self, *, stream: bool = True) -> str:
-        action = "streamGenerateContent?alt=sse" if stream else "generateContent"
-        return PATHS.get(self.api, f"/v1beta/models/m:{action}")
-
-    def body(self, text: str = "do it", *, stream: bool = True, **more: object) -> dict[str, Any]:
-        if self.api == "gemini":
-            config = {"temperature": 0, "maxOutputTokens": 100}
-            return {"contents": [{"role": "user", "parts": [{"text": text}]}], "generationConfig": config}
-        turns = [{"role": "user", "content": text}]
-        limit = {"max_tokens": 100} if self.api != "responses" else {"max_output_tokens": 100}
-        name = "input" if self.api == "responses" else "messages"
-        return {"model": "m", name: turns, "stream": stream, **limit, **more}
-
-    async def ask(self, text: str = "do it", *, stream: bool = True, **more: Any) -> httpx2.Response:
-        return await self.http.post(self.path(stream=stream), json=self.body(text, stream=stream, **more))
-
-
-@dataclass
-class Place:
-    server: ModelServer
-    redis_url: str
-    prefix: str
-    directory: Path
-    key: str = KEY
-    budget: Budget = field(default_factory=Budget)
-    log: Log = field(default_factory=Log)
-
-    @asynccontextmanager
-    async def client(self, api: str, task: str = "t") -> AsyncIterator[Client]:
-        """A worker that has just started, with the client of one task."""
-        redis, registry = open_redis(self.redis_url), CollectorRegistry()
-        redactor = Redactor(frozenset({KEY}))
-        chain = Chain(
-            redis, self.prefix, ModelMetrics(registry), time.monotonic, budget_log=self.log, redact=redactor
-        )
-        provider = PROVIDERS.get(api, "openai")
-        url = self.server.url + ("/v1" if provider == "openai" else "")
-        options = {"base_url": url, "price_in": "3", "price_out": "15", "breaker_seconds": "0.3"}
-        role = Role("r", RoleKind.EDIT, "edits", provider, model="m", options=options)
-        proxy, path = (
-            ModelProxy(role, access_of(role, {role.provider: self.key}), chain),
-            self.directory / f"{task}.sock",
-        )
-        http = httpx2.AsyncClient(
-            transport=httpx2.AsyncHTTPTransport(uds=str(path), verify=trusted()),
-            base_url="http://proxy",
-            headers={"x-api-key": "none"},
-            timeout=60,
-        )
-        try:
-            async with proxy.open(Origin("w", "j", task, 1, self.budget), path) as calls, http:
-                yield Client(api, http, calls)
-        finally:
-            await proxy.close()
-            await redis.aclose()
 
 
 @pytest.fixture
 def place(redis_url: str, prefix: str, tmp_path: Path) -> Place:
     return Place(ModelServer(model=lambda asked: "done", key=KEY), redis_url, prefix, tmp_path)
-
-
-def run(place: Place, test: Callable[[], Awaitable[None]]) -> None:
-    async def bounded() -> None:
-        async with asyncio.timeout(60):
-            await test()
-
-    with place.server:
-        asyncio.run(bounded())
 
 
 @pytest.mark.parametrize("api", PROXIED)
@@ -142,7 +47,8 @@ def test_requests_and_responses_stay_as_they_are(place: Place, api: str, stream:
         else:
             assert got.json() == whole(api, said)
         spent = client.calls.spent
-        assert spent is not None and spent.cost_usd == pytest.approx(COST)
+        written = 10 * 0.75 / 1e6 if api == "messages" else 0
+        assert spent is not None and spent.cost_usd == pytest.approx(COST + written)
         assert (spent.tokens_in, spent.tokens_cached, spent.tokens_out) == (100, 40, 7)
 
     run(place, test)
@@ -327,11 +233,10 @@ def test_agents_at_once_never_overshoot_their_budget(place: Place, api: str) -> 
         calls = await asyncio.gather(*(agent(f"t{number}") for number in range(3)))
         assert all(isinstance(each.failure, OverBudget) for each in calls)
         spent = sum(each.spent.cost_usd for each in calls if each.spent is not None)
-        assert 2.0 < spent <= place.budget.usd
+        assert 2.85 < spent <= place.budget.usd
         assert place.log.ledgers["j"].total.usd == pytest.approx(spent)
 
     place.budget = Budget(usd=3.0)
-    place.server.model = lambda asked: Said("done", usage=(500, 0, 15_000))
+    place.server.model = lambda asked: Said("done", usage=(500, 0, min(15_000, limit_of(asked))))
     run(place, test)
-    configs = [asked.body.get("generationConfig", asked.body) for asked in place.server.asked]
-    assert all(config[LIMITS[api]] == 32_000 for config in configs)
+    assert max(map(limit_of, place.server.asked)) == 32_000

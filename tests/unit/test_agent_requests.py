@@ -4,8 +4,9 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.workers.llm.proxy.conversation import Conversation, may_grow, messages_of, parts_of
+from codeconvoy.workers.llm.proxy.conversation import Conversation, CountedRequest, messages_of, parts_of
 from codeconvoy.workers.llm.proxy.identity import Identities, without_noise
+from codeconvoy.workers.llm.proxy.server_tools import may_grow
 
 RUNS = [
     ("Chunk ID: 307034\nWall time: 0.0017 seconds\nok", "Chunk ID: f8e5f0\nWall time: 0.2 seconds\nok"),
@@ -75,7 +76,7 @@ def test_a_request_costs_what_was_counted_and_what_is_new() -> None:
     first = {"system": "s" * 9_000, "messages": [said]}
     most, new = conversation.compare(parts_of(first))
     assert most >= 18_000 and len(new) == 2
-    conversation.add(parts_of(first), 4_000)
+    conversation.add(CountedRequest.of(parts_of(first), 4_000))
 
     added = [{"role": "assistant", "content": "a" * 300}, {"role": "user", "content": "b" * 300}]
     marked = {**said, "cache_control": {"type": "ephemeral"}}
@@ -87,6 +88,10 @@ def test_a_request_costs_what_was_counted_and_what_is_new() -> None:
     # The same message twice has its tokens twice.
     twice = {**first, "messages": [said, said]}
     assert conversation.compare(parts_of(twice))[0] >= 13_000
+
+    # A server that counts more than the bytes explain is believed.
+    conversation.add(CountedRequest.of(parts_of(longer), 90_000))
+    assert conversation.compare(parts_of(longer))[0] == 90_000
 
 
 def test_the_server_may_add_to_a_request() -> None:

@@ -1,6 +1,7 @@
 """What a model call costs, and how a job's budget pays for it: on a virtual clock, with a log in memory."""
 
 import asyncio
+import re
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from typing import Any
@@ -11,19 +12,20 @@ from prometheus_client import CollectorRegistry
 
 from codeconvoy.schemas import budget
 from codeconvoy.schemas.budget import Amounts, Ledger
-from codeconvoy.schemas.errors import AgentError, BadInput, BusError, OverBudget, Unavailable
+from codeconvoy.schemas.errors import BadInput, BusError, OverBudget, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun
 from codeconvoy.schemas.job_spec import Budget
-from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
-from codeconvoy.workers.agents.coding.program import model_of
-from codeconvoy.workers.llm.budget import BudgetedProvider, Budgets, MeteredProvider, worst_of
-from codeconvoy.workers.llm.budget_state import LOST, BudgetState
+from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.workers.llm.budget import BudgetedProvider, Budgets, MeteredProvider
+from codeconvoy.workers.llm.budget_state import LEASE_SECONDS, LOST, BudgetState
 from codeconvoy.workers.llm.metrics import ModelMetrics
-from codeconvoy.workers.llm.prices import OwnPrice, Price, Tokens, check_prices, price_of, unpriced
+from codeconvoy.workers.llm.prices import OwnPrice, Price, budget_price, check_prices, price_of
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Origin, Reply, Stop
 from codeconvoy.workers.llm.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.shared_state import LocalCells
+from codeconvoy.workers.llm.usage import Tokens
+from codeconvoy.workers.llm.worst_case import LEAST_OUTPUT_TOKENS, worst_of
 from tests.support.memory_budget_log import Log
 from tests.support.scripted_provider import USAGE, MemoryReplies, clock, request, virtually
 
@@ -65,7 +67,7 @@ class Paid:
         self.cells: LocalCells[BudgetState] = LocalCells(clock)
         self.budgets = Budgets(self.cells, self.log, self.metrics)
         metered = MeteredProvider(model, ROLE, price, self.metrics, clock)
-        self.provider = BudgetedProvider(RetryingProvider(metered), price, self.budgets)
+        self.provider = BudgetedProvider(RetryingProvider(metered), ROLE, price, self.budgets)
 
     async def call(self, caps: Budget = RICH, deadline: float = 60.0, **more: Any) -> Reply:
         origin = Origin("w", "job", "task", 1, caps)
@@ -99,48 +101,27 @@ def test_a_roles_own_prices_go_before_those_by_name() -> None:
     assert OwnPrice(Decimal("0.0001"), Decimal(0), Decimal(0)).nano_usd(Tokens(1, 0, 0)) == 1, "rounded up"
 
 
+@pytest.mark.parametrize("name", ["claude-opus-5", "anthropic/claude-opus-5", "us.anthropic.claude-opus-5"])
+def test_behind_a_gateway_a_vendors_model_has_its_list_price(name: str) -> None:
+    price = budget_price(replace(ROLE, model=name, options={"base_url": "https://gateway.invalid/v1"}))
+    assert (price.nano_usd(Tokens(1_000, 0, 100)), price.assumption) == (1_000 * 5_000 + 100 * 25_000, "")
+
+
 @pytest.mark.parametrize(
-    ("provider", "options", "known"),
+    ("name", "family"),
     [
-        ("openai", {}, False),
-        ("openai", {"price_in": "0", "price_out": "0"}, True),
-        ("openai", {"base_url": "http://127.0.0.1:1/v1"}, False),
-        ("agent", {"preset": "claude-code"}, False),
-        ("agent", {"preset": "gemini", "price_in": "1", "price_out": "2"}, True),
-        ("agent", {"argv": "sed"}, True),
-        ("codemod", {}, True),
-        ("command", {}, True),
+        ("claude-opus-9-9", "opus-[5-8]"),
+        ("gpt-9.9-astra", "astra"),
+        ("gemini-9-pro", "pro"),
+        ("claude-ode-9", "claude"),
     ],
 )
-def test_a_model_without_a_price_is_named_with_the_remedy(
-    provider: str, options: dict[str, str], known: bool
-) -> None:
-    bad = unpriced(model_of(Role("editor", RoleKind.EDIT, "", provider, model="our-model", options=options)))
-    assert (bad is None) is known
-    if bad is not None:
-        assert "'editor'" in bad.reason and "'our-model'" in bad.reason
-        assert "price_in" in bad.remedy and "roles.editor" in bad.remedy
-
-
-@pytest.mark.parametrize("url", ["", "https://api.anthropic.com", "http://gpu.internal:8000"])
-def test_a_coding_agent_that_chooses_its_model_needs_a_server_whose_prices_are_known(url: str) -> None:
-    options = {"preset": "claude-code"} | ({"base_url": url} if url else {})
-    bad = unpriced(model_of(Role("agent", RoleKind.EDIT, "", "agent", options=options)))
-    assert (bad is not None) is ("gpu" in url)
-
-
-def test_the_prices_of_all_providers_of_a_role_are_needed() -> None:
-    further = (NextProvider("anthropic", "claude-sonnet-4-5"), NextProvider("openai", "our-model"))
-    role = Role("editor", RoleKind.EDIT, "", "codemod", next=further)
-    bad = unpriced(role)
-    assert bad is not None and "roles.editor.next[1]" in bad.remedy
-    assert unpriced(replace(role, next=further[:1])) is None
-
-
-def test_the_price_of_a_known_model_is_not_that_of_another_server() -> None:
-    role = Role("r", RoleKind.EDIT, "", "openai", model="gpt-4o")
-    assert price_of(role) is not None
-    assert price_of(replace(role, options={"base_url": "http://127.0.0.1:1/v1"})) is None
+def test_an_unlisted_model_costs_more_than_the_newest_of_its_family(name: str, family: str) -> None:
+    price, tokens = price_of(replace(ROLE, model=name)), Tokens(10_000, 4_000, 1_000)
+    assert price is not None
+    stand_in = price.assumption.partition("booked as ")[2].removesuffix(" plus 25 %")
+    assert re.search(family, stand_in)
+    assert price.nano_usd(tokens) == 1.25 * budget_price(replace(ROLE, model=stand_in)).nano_usd(tokens)
 
 
 def test_part_of_a_price_is_refused() -> None:
@@ -269,7 +250,7 @@ def test_where_no_request_is_made_nothing_is_written_and_nothing_spent() -> None
 
     async def go() -> None:
         paid = Paid(Model())
-        provider = BudgetedProvider(Open(), PRICE, paid.budgets)
+        provider = BudgetedProvider(Open(), ROLE, PRICE, paid.budgets)
         for _ in range(3):
             with pytest.raises(Unavailable):
                 await provider.call(replace(request(), origin=Origin("w", "job", "task", 1, RICH)))
@@ -317,7 +298,7 @@ def cap_for(calls: float) -> Budget:
 
 def test_what_others_hold_is_waited_for_and_what_is_spent_is_not() -> None:
     async def go() -> None:
-        paid, caps = Paid(Model()), cap_for(1.5)
+        paid, caps = Paid(Model()), cap_for(1.3)
         first = asyncio.create_task(paid.call(caps))
         await asyncio.sleep(0.5)
         with pytest.raises(Unavailable, match="in flight"):
@@ -337,12 +318,46 @@ def test_what_others_hold_is_waited_for_and_what_is_spent_is_not() -> None:
     virtually(go)
 
 
-def test_a_budget_in_money_needs_a_price_here_too() -> None:
+def test_a_model_of_no_known_family_has_a_price_only_under_a_budget_in_money() -> None:
     async def go() -> None:
-        paid = Paid(Model(), price=None)
-        with pytest.raises(AgentError, match="no known price"):
-            await paid.call(Budget(usd=1.0))
-        await paid.call(Budget(tokens=10**6))
+        paid = Paid(Model(), price=price_of(ROLE))
+        assert (await paid.call(Budget(tokens=10**6))).usage.cost_usd == 0
+        assert (await paid.call(RICH)).usage.cost_usd > 0
+        ledger = paid.log.ledgers["job"]
+        assert ledger.assumed == {budget_price(ROLE).assumption: ledger.spent.nano_usd}
+
+    virtually(go)
+
+
+def test_the_rest_of_a_budget_pays_for_one_attempt_with_a_shorter_reply() -> None:
+    async def call(model: Model, output: int) -> Reply:
+        caps = Budget(tokens=WORST.tokens - request().max_output_tokens + output)
+        asked = replace(request(), max_output_tokens=16_000, origin=Origin("w", "job", "task", 1, caps))
+        return await Paid(model).provider.call(asked)
+
+    async def go() -> None:
+        good, failing = Model(), Model([TIMEOUT])
+        await call(good, 5_000)
+        assert good.asked[0].max_output_tokens == 5_000
+        with pytest.raises(Unavailable, match="another attempt"):
+            await call(failing, 5_000)
+        assert len(failing.asked) == 1
+        with pytest.raises(OverBudget, match="5,000 tokens of a longer reply"):
+            await call(Model([Reply("half", USAGE, Stop.TRUNCATED)]), 5_000)
+        await call(Model(), LEAST_OUTPUT_TOKENS)
+        with pytest.raises(OverBudget, match="too small"):
+            await call(Model(), LEAST_OUTPUT_TOKENS - 1)
+
+    virtually(go)
+
+
+def test_a_long_call_keeps_its_hold_and_a_dead_one_does_not() -> None:
+    async def go() -> None:
+        paid = Paid(Model(seconds=10 * LEASE_SECONDS))
+        await paid.budgets.hold(Origin("w", "job", "dead", 1, RICH), Amounts(nano_usd=7, ms=3_600_000))
+        await paid.call(deadline=3_600.0)
+        state = await paid.state()
+        assert (state.held, state.spent.nano_usd) == ({}, SPENT + 7)
 
     virtually(go)
 

@@ -20,6 +20,8 @@ from codeconvoy.workers.redact import BY_SHAPE, Redactor
 
 FAILURES = 3
 OPEN_SECONDS = 30.0
+PROBE_SECONDS = 120.0
+"""After this time another call may probe: a call may last an hour, and its worker may have died."""
 
 
 class Circuit(StrEnum):
@@ -94,7 +96,7 @@ def admit(
         case Circuit.HALF_OPEN:
             if now < state.probe_until:
                 return state, state.probe_until - now
-            return msgspec.structs.replace(state, probe_until=now + deadline), 0.0
+            return msgspec.structs.replace(state, probe_until=now + min(deadline, PROBE_SECONDS)), 0.0
 
 
 def noted(

@@ -1,13 +1,14 @@
 """The state of a job's budget that workers share, and its transitions.
 
-    spent + mine > cap                    refused, for good
-    spent + held by others + mine > cap   mine waits until those are settled
-    else                                  mine is held, until it is settled or its time is over
+    spent + my least > cap                    refused, for good
+    spent + held by others + my need > cap    I wait until those are settled; if alone, I get the rest
+    else                                      my need is held and a share of the rest, up to my worst case
 
 Of a budget's seconds a call holds no more than are left, and must end within them: else one call could
 need the whole budget, for its deadline is mostly that of its task.
 
-A hold whose time is over counts as spent: its process died, and what it has cost nobody will tell.
+A hold is a lease, which its worker renews. One whose time is over counts as spent: its process died, and
+nobody will report what it has cost.
 
 The cell may be lost at any moment. Then nothing is admitted until one of the fleet has read the job's
 log: it puts a mark into the cell first and the state in the place of its own mark later, so that a state
@@ -22,6 +23,18 @@ import msgspec
 
 from codeconvoy.schemas.budget import GRACE_SECONDS, Amounts, Ledger, cap_of, exceeds, total
 from codeconvoy.schemas.job_spec import Budget
+
+LEASE_SECONDS = 90.0
+SHARES = 4
+"""Beyond its need a call gets one such share of what would be free beside a second call like it."""
+
+
+class Need(msgspec.Struct, frozen=True):
+    """How far the hold of a call can be reduced below its worst case."""
+
+    usual: Amounts
+    """The call waits for other calls rather than take less."""
+    least: Amounts
 
 
 class Hold(msgspec.Struct, frozen=True, array_like=True):
@@ -62,25 +75,55 @@ class Admission(Enum):
 
 
 def reserve(
-    state: BudgetState | None, now: float, budget: Budget, call_id: str, worst: Amounts
+    state: BudgetState | None,
+    now: float,
+    budget: Budget,
+    call_id: str,
+    worst: Amounts,
+    need: Need | None = None,
 ) -> tuple[BudgetState, tuple[Admission, str, Amounts]]:
-    """Ask for what a call may cost: the new state, and what becomes of it, with the state's epoch and what
-    is spent. What is held follows from that: see `shortened`."""
+    """Ask for what a call may cost; without `need`, for all of it.
+
+    Returns:
+        The new state, which has the hold; and the answer, the state's epoch and what is spent.
+    """
     state = _seen(state, now)
     if not state.epoch:
         return state, (Admission.LOST, "", Amounts())
     if state.reading_until:
         return state, (Admission.READING, "", Amounts())
     held = total(Amounts(), (hold.worst for hold in state.held.values()))
-    worst, admission = shortened(worst, state.spent, budget), Admission.HELD
-    if exceeds(state.spent + worst, budget):
+    need, admission = need or Need(worst, worst), Admission.HELD
+    usual, least = (shortened(one, state.spent, budget) for one in (need.usual, need.least))
+    if exceeds(state.spent + least, budget):
         admission = Admission.REFUSED
-    elif exceeds(state.spent + held + worst, budget):
+    elif state.held and exceeds(state.spent + held + usual, budget):
         admission = Admission.WAIT
     else:
-        hold = Hold(worst, now + worst.ms / 1000 + GRACE_SECONDS)
+        units = map(msgspec.structs.astuple, (cap_of(budget), state.spent + held, usual, worst))
+        nano_usd, tokens, ms = map(_granted, *units)
+        hold = Hold(Amounts(nano_usd=nano_usd, tokens=tokens, ms=ms), _lease_end(now, ms))
         state = msgspec.structs.replace(state, held={**state.held, call_id: hold})
     return state, (admission, state.epoch, state.spent)
+
+
+def _granted(cap: int, taken: int, usual: int, worst: int) -> int:
+    """Return how much of one unit a call holds. A cap of 0 is none."""
+    free = cap - taken
+    return min(worst, free, usual + max(0, free - 2 * usual) // SHARES) if cap else worst
+
+
+def _lease_end(now: float, ms: int) -> float:
+    return now + min(ms / 1000, LEASE_SECONDS) + GRACE_SECONDS
+
+
+def renew(state: BudgetState | None, now: float, call_id: str) -> tuple[BudgetState, None]:
+    """Keep the hold of a running call for one more lease."""
+    state = _seen(state, now)
+    if (hold := state.held.get(call_id)) is None:
+        return state, None
+    renewed = Hold(hold.worst, _lease_end(now, hold.worst.ms))
+    return msgspec.structs.replace(state, held={**state.held, call_id: renewed}), None
 
 
 def shortened(worst: Amounts, spent: Amounts, budget: Budget) -> Amounts:
@@ -133,8 +176,7 @@ def end_reading(
         if call_id in state.settled:
             spent += state.settled[call_id]
         else:
-            latest = now + call.worst.ms / 1000 + GRACE_SECONDS
-            held[call_id] = Hold(call.worst, min(call.until / 1000, latest))
+            held[call_id] = Hold(call.worst, min(call.until / 1000, _lease_end(now, call.worst.ms)))
     return _seen(BudgetState(epoch=epoch, spent=spent, held=held), now), True
 
 

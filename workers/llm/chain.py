@@ -160,19 +160,19 @@ class Chain:
         traced = TracedProvider(redacting, role.options.get("base_url", ""), self.tracing)
         counted = CountedProvider(traced, role.name, role.model, self.metrics)
         metered = MeteredProvider(counted, role, price, self.metrics, self.clock)
-        dialects = self._cells("dialect", Dialect, KEEP_DIALECT_SECONDS)
+        dialects = self.cells("dialect", Dialect, KEEP_DIALECT_SECONDS)
         adapting = AdaptingProvider(metered, server, dialects, role.options)
-        places, most = self._cells("places", RunningRequests), concurrent_requests(role)
+        places, most = self.cells("places", RunningRequests), concurrent_requests(role)
         concurrent = ConcurrentProvider(adapting, server, places, most)
         limited = LimitedProvider(
-            concurrent, server, self._cells("line", LineState), rates, self._waited(role.model)
+            concurrent, server, self.cells("line", LineState), rates, self._waited(role.model)
         )
-        breakers = self._cells("breaker", BreakerState)
+        breakers = self.cells("breaker", BreakerState)
         self._breakers[server] = breakers, limits
         breaking = BreakingProvider(limited, server, breakers, limits, self.redact)
         watched = WatchedProvider(breaking, self.tracing)
         retrying = RetryingProvider(watched, attempts)
-        paid = BudgetedProvider(retrying, price, self._budgets(), attempts)
+        paid = BudgetedProvider(retrying, role, price, self._budgets(), attempts)
         recorded = RecordedProvider(paid, server, self._replies(role), self.metrics, self.tracing)
         if self.prompts is None:
             return recorded
@@ -227,7 +227,8 @@ class Chain:
         cells = RunCells(self.redis, f"{self.prefix}:budget", BudgetState, KEEP_BUDGET_SECONDS)
         return Budgets(cells, self.budget_log, self.metrics)
 
-    def _cells(self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS) -> Cells[S]:
+    def cells(self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS) -> Cells[S]:
+        """Return cells that the fleet shares; they are this process's own while Redis is unavailable."""
         shared = shared_cells(self.redis, self.prefix, what, kind, keep_seconds)
         return FallbackCells(shared, LocalCells(self.clock), self._told)
 

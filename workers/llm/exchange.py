@@ -7,6 +7,7 @@ Its own reading of streams hides their end ([DONE]), which some servers have ins
 
 import asyncio
 import json
+import math
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
@@ -26,13 +27,24 @@ from codeconvoy.workers.llm.http_errors import (
     shape_of,
     timeout_of,
 )
-from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Reply, Stop, host_of, reply_of
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Failure,
+    Reply,
+    Stop,
+    host_of,
+    input_tokens,
+    reply_of,
+)
+from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens
 
 Document = dict[str, Any]
 DONE: Document = {}
 """The end of a chat stream."""
 UNNAMED = 2
 """Streams without a finish reason, after which a server is taken to have none."""
+_CHARS_PER_TOKEN = 3
 _NOT_THE_REQUEST = (Failure.KEY, Failure.QUOTA, Failure.RATE_LIMITED)
 _EVENT_FIELDS = (b"", b"id", b"retry")
 _REQUEST_IDS = ("x-request-id", "request-id")
@@ -60,6 +72,15 @@ class PartialReply:
     usage: tuple[object, object, object] | None = None
     """Arguments of `reply_of`."""
     tokens_written: int = 0
+    surcharges: Surcharges = NO_SURCHARGES
+    streamed_chars: int = 0
+    """Of all output in the events so far, with reasoning and the arguments of tools."""
+
+    def as_reply(self, provider: str, request: Call, stop: Stop, request_id: str = "") -> Reply:
+        """Return what has been received as a reply. A usage that is missing or impossible is estimated."""
+        reply = reply_of(provider, request, self.text, stop, self.usage, request_id, self.tokens_written)
+        written_1h = min(self.surcharges.written_1h, reply.tokens_written)
+        return replace(reply, surcharges=replace(self.surcharges, written_1h=written_1h))
 
 
 class ReplyReader(Protocol):
@@ -114,7 +135,7 @@ class Server:
             async with asyncio.timeout(request.deadline_seconds):
                 async with create(**sent, timeout=timeout) as response:
                     with shape_of(self.name):
-                        end = await self._read(response.http_response, reader)
+                        end = await self._read(request, response.http_response, reader)
                         return self._reply(request, reader, end, response.headers)
         except TimeoutError as error:
             reason = f"{self.name}: no reply within {request.deadline_seconds:.0f} s"
@@ -127,11 +148,12 @@ class Server:
             note_refusals(met, used)
             raise met from error
 
-    async def _read(self, response: httpx2.Response, reader: ReplyReader) -> End:
+    async def _read(self, request: Call, response: httpx2.Response, reader: ReplyReader) -> End:
         """Read to the end of the reply. What comes, or is missing, after its finish reason doesn't matter."""
         try:
             async for document, is_whole in documents(response.aiter_bytes()):
-                self._check(document)
+                if (error := error_in(document)) is not None:
+                    raise with_usage(said_failure(self.name, error, self.key), request, reader, document)
                 is_last = document is DONE or reader.add(document)
                 if is_whole:
                     if reader.partial == PartialReply():
@@ -155,25 +177,12 @@ class Server:
         reason = f"{self.name}: the reply holds no answer{f': {text}' if text else '. Check base_url'}"
         return CallFailed(Failure.GARBLED, reason)
 
-    def _check(self, document: object) -> None:
-        """See that it is no error."""
-        if (error := error_in(document)) is not None:
-            raise said_failure(self.name, error, self.key)
-
     def _reply(self, request: Call, reader: ReplyReader, end: End, headers: httpx2.Headers) -> Reply:
         partial = reader.partial
         stop = stop_for(reader.finish, partial.finish_reason, self.name) if partial.finish_reason else None
         self._names_reasons |= stop is not None and end is not End.WHOLE
         request_id = next((headers[name] for name in _REQUEST_IDS if name in headers), "")
-        reply = reply_of(
-            self.provider,
-            request,
-            partial.text,
-            stop or Stop.FINISHED,
-            partial.usage,
-            request_id,
-            partial.tokens_written,
-        )
+        reply = partial.as_reply(self.provider, request, stop or Stop.FINISHED, request_id)
         if stop is None:
             reply = self._without_reason(request, reply, end)
         if partial.is_refusal or partial.calls_tools:
@@ -209,6 +218,24 @@ def error_in(document: object) -> object:
     if error or "error" in (document.get("type"), document.get("object")):
         return error or document
     return None
+
+
+def with_usage(failed: CallFailed, request: Call, reader: ReplyReader, last: Document) -> CallFailed:
+    """Add to the error that ended a reply what is billed: the usage that was reported, and the output seen.
+
+    With neither, the server has refused the request, which costs nothing.
+    """
+    if isinstance(response := last.get("response"), dict):  # OpenAI's failed response may hold the usage
+        reader.add({"output": [], "usage": response.get("usage")})
+    partial = reader.partial
+    seen = math.ceil(partial.streamed_chars / _CHARS_PER_TOKEN)
+    into, cached, out = partial.usage or (None, 0, None)
+    reply = replace(partial, usage=(into, cached, out or seen)).as_reply("", request, Stop.FINISHED)
+    failed.billed = reply.tokens
+    if reply.usage_estimated:
+        failed.billed = Tokens(input_tokens(request) if seen else 0, 0, seen)
+    failed.is_billed_estimated = bool(seen) and (reply.usage_estimated or not out)
+    return failed
 
 
 def note_refusals(failed: CallFailed, used: Collection[str]) -> None:

@@ -41,8 +41,6 @@ _BY_CODE = {
     "authentication_error": Failure.KEY,
     "invalid_api_key": Failure.KEY,
     "permission_error": Failure.KEY,
-    "billing_error": Failure.QUOTA,
-    "insufficient_quota": Failure.QUOTA,
     "context_length_exceeded": Failure.REJECTED,
     "invalid_prompt": Failure.REJECTED,
     "invalid_request_error": Failure.REJECTED,
@@ -51,6 +49,8 @@ _BY_CODE = {
     "request_too_large": Failure.REJECTED,
     "rate_limit_error": Failure.RATE_LIMITED,
     "rate_limit_exceeded": Failure.RATE_LIMITED,
+    "slow_down": Failure.RATE_LIMITED,
+    "server_is_overloaded": Failure.OVERLOADED,
     "overloaded_error": Failure.OVERLOADED,
     "timeout_error": Failure.TIMEOUT,
     "api_error": Failure.SERVER,
@@ -60,9 +60,17 @@ _BY_CODE = {
 }
 """What an error in a reply with status 200 stands for. After any other the reply is only not complete."""
 
-
-_RETRY_DELAY = re.compile(r"'retryDelay': '(\d{1,6}(?:\.\d+)?)s'")
-"""Gemini has it in the error instead of a header."""
+_QUOTA_CODE = re.compile(
+    r"billing_(error|not_active|hard_limit_reached)|insufficient_quota|credit_balance_exhausted|budget_exceeded"
+    r"|usage_(not_included|limit_reached)|\w*spend_limit_\w+"
+)
+_QUOTA_MESSAGE = re.compile(
+    r"reached your (specified|API usage limits)|credit balance is too low", re.IGNORECASE
+)
+_RETRY_DELAY = re.compile(
+    r"(?:'retryDelay': '|try again in ?)(?:(\d{1,4})m)?(\d{1,6}(?:\.\d+)?) ?(ms|s)", re.IGNORECASE
+)
+"""Gemini names the pause in its error instead of a header, and so does OpenAI inside a stream."""
 _CONFLICTS = (400, 423)
 """Further statuses of servers that are busy with another request."""
 _REQUEST = r"(\w+ )?(request|generation|completion|prediction|inference)s?"
@@ -141,7 +149,7 @@ def status_failure(
         return said_failure(provider, body, key)
     code, message = _said(body)
     failure = _BY_STATUS.get(status, Failure.SERVER if status >= 500 else Failure.REJECTED)
-    if code in ("insufficient_quota", "billing_error"):
+    if _is_quota(body):
         failure = Failure.QUOTA
     details = str(body)
     if status == 400 and "API_KEY_INVALID" in details:  # Gemini's 401
@@ -153,11 +161,41 @@ def status_failure(
     if status == 404:
         reason = f"{reason.rstrip('.')}. Check the role's model and base_url"
     pause = retry_after(headers, time.time())
-    if pause is None and (delay := _RETRY_DELAY.search(details)):
-        pause = float(delay[1])
-    return CallFailed(
-        failure, reason, status=status, code=code, retry_after=pause, body=body, at_once=at_once or 0
+    failed = CallFailed(
+        failure,
+        reason,
+        status=status,
+        code=code,
+        retry_after=_pause_in(details) if pause is None else pause,
+        body=body,
+        at_once=at_once or 0,
     )
+    failed.retryable &= headers.get("x-should-retry") != "false"
+    return failed
+
+
+def _is_quota(body: object) -> bool:
+    """Whether an error means that the account is empty. Vendors send that as 429 and as 400, too."""
+    error = body.get("error", body) if isinstance(body, dict) else body
+    codes = []
+    if isinstance(error, dict):
+        details = error.get("details")
+        codes = [
+            error.get("code"),
+            error.get("type"),
+            isinstance(details, dict) and details.get("error_code"),
+        ]
+    return any(_QUOTA_CODE.fullmatch(str(code)) for code in codes) or bool(
+        _QUOTA_MESSAGE.search(_said(body)[1])
+    )
+
+
+def _pause_in(error: str) -> float | None:
+    """Return the seconds that the text of an error asks to wait."""
+    if (found := _RETRY_DELAY.search(error)) is None:
+        return None
+    minutes, number, unit = found.groups()
+    return 60 * int(minutes or 0) + float(number) / (1000 if unit.lower() == "ms" else 1)
 
 
 def requests_at_once(message: str) -> int | None:
@@ -178,7 +216,10 @@ def said_failure(provider: str, body: object, key: str) -> CallFailed:
     failure = _BY_CODE.get(code, Failure.INTERRUPTED)
     if code.isdecimal() and 400 <= int(code) < 600:  # some servers put their status there
         failure = _BY_STATUS.get(int(code), Failure.SERVER if int(code) >= 500 else Failure.REJECTED)
-    return CallFailed(failure, _reason(provider, failure, code or "no code", message, key), body=body)
+    if _is_quota(body):
+        failure = Failure.QUOTA
+    reason = _reason(provider, failure, code or "no code", message, key)
+    return CallFailed(failure, reason, retry_after=_pause_in(message), body=body)
 
 
 async def drain(response: httpx2.Response) -> None:
@@ -206,6 +247,8 @@ def _reason(provider: str, failure: Failure, code: str, message: str, key: str) 
         return f"{provider}: the key is not accepted ({code}). Check the key of this provider"
     said = f"({code}): {message}"
     said = said.replace(key, "[key]") if key else said
+    if failure is Failure.QUOTA:
+        return f"{provider}: the account has no credit or quota left {said[:MAX_REASON_CHARS]}"
     return f"{provider}: {failure.value.replace('_', ' ')} {said[:MAX_REASON_CHARS]}"
 
 

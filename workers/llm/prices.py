@@ -1,71 +1,93 @@
-"""Prices of models: from a role's options, or from the data that genai-prices ships.
+"""Prices of models: from a role's options, or from the table that genai-prices ships. Nothing is fetched.
 
-Nothing is fetched: the prices are those of the installed package, or the role's own (`price_in`,
-`price_cached`, `price_out`, dollars for a million tokens), which go before them.
+Coding agents are often newer than the table, so a model that is not listed gets a cautious price.
 """
 
 import math
-from collections.abc import Callable
+import re
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Protocol
-
-from typing_extensions import override
+from typing import TYPE_CHECKING
 
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.llm.provider import server_of
+from codeconvoy.workers.llm.usage import Tokens
+
+if TYPE_CHECKING:
+    from genai_prices.types import ModelInfo, ModelPrice
 
 MODEL_PROVIDERS = frozenset(("openai", "anthropic", "gemini"))
 """Providers whose calls cost money. What a rule set does costs none; what a program or a package's
 provider spends is not known here, and is not counted."""
+MARGIN_PERCENT = 25
+"""Added to the price of a listed model that stands in for an unlisted one."""
+_WRITE, _WRITE_1H, _SEARCH_USD = Decimal("1.25"), Decimal(2), Decimal("0.01")
+"""The vendors' usual terms: cache writes as multiples of the input price, and the fee of a web search."""
 _MILLION = 1_000_000
+_VENDORS = {"claude": "anthropic", "gpt": "openai", "o": "openai", "gemini": "gemini"}
+_VENDORS_NAME = re.compile(r"(?:^|(?<=[/.:]))(claude|gpt(?!-oss)|gemini|o(?=\d)).*")
+"""Gateways put their own prefixes before it, as in `bedrock/us.anthropic.claude-opus-5`."""
+_NOT_A_FAMILY = frozenset(("latest", "preview", "exp", "v"))
+_SAMPLE = Tokens(into=10_000, cached=0, out=1_000)
+"""The call by which prices are compared."""
 
 
 @dataclass(frozen=True, slots=True)
-class Tokens:
-    """The tokens of one call."""
-
-    into: int
-    """All of the input: those below are among them."""
-    cached: int
-    out: int
-    written: int = 0
-    """Input that the server put into its cache, which may cost more than other input."""
-
-
-class Price(Protocol):
-    """What a model's tokens cost."""
-
-    def nano_usd(self, tokens: Tokens) -> int:
-        """Billionths of a dollar, rounded up."""
-        ...
-
-
-@dataclass(frozen=True, slots=True)
-class OwnPrice(Price):
-    """What a role says that its model costs, in dollars for a million tokens."""
+class OwnPrice:
+    """The prices that a role sets, in dollars for a million tokens."""
 
     into: Decimal
     cached: Decimal
     out: Decimal
+    written: Decimal | None = None
+    """None: the vendors' usual multiple of `into`."""
+    assumption = ""
 
-    @override
     def nano_usd(self, tokens: Tokens) -> int:
-        usd = self.into * (tokens.into - tokens.cached) + self.cached * tokens.cached + self.out * tokens.out
-        return math.ceil(usd * NANO / _MILLION)
+        """Return billionths of a dollar, rounded up."""
+        more, written = tokens.surcharges, self.into * _WRITE if self.written is None else self.written
+        usd = (
+            self.into * (tokens.into - tokens.cached - tokens.written)
+            + self.cached * tokens.cached
+            + written * (tokens.written - more.written_1h)
+            + written / _WRITE * _WRITE_1H * more.written_1h
+            + self.out * tokens.out
+        ) / _MILLION
+        return math.ceil((usd * more.percent / 100 + _SEARCH_USD * more.searches) * NANO)
 
 
 @dataclass(frozen=True, slots=True)
-class ListPrice(Price):
-    """What genai-prices says that a model costs."""
+class ListPrice:
+    """The prices of a model in the table."""
 
-    total: Callable[[Tokens], Decimal]
+    listed: "ModelPrice"
+    assumption: str = ""
+    """Set if they stand in for those of another model: names both. The margin is added then."""
 
-    @override
     def nano_usd(self, tokens: Tokens) -> int:
-        return math.ceil(self.total(tokens) * NANO)
+        """Return billionths of a dollar, rounded up."""
+        more = tokens.surcharges
+        usd = self._usd(
+            input_tokens=tokens.into,
+            cache_read_tokens=tokens.cached,
+            cache_write_tokens=tokens.written,
+            cache_write_1h_tokens=more.written_1h,
+            output_tokens=tokens.out,
+        )
+        usd = usd * more.percent / 100 + (self._usd(web_searches=more.searches) if more.searches else 0)
+        return math.ceil(usd * NANO * (100 + MARGIN_PERCENT * bool(self.assumption)) / 100)
+
+    def _usd(self, **usage: int) -> Decimal:
+        from genai_prices import Usage
+
+        return Decimal(self.listed.calc_price(Usage(**usage))["total_price"])
+
+
+Price = OwnPrice | ListPrice
 
 
 def check_prices(role: Role) -> None:
@@ -81,62 +103,67 @@ def check_prices(role: Role) -> None:
 
 
 def price_of(role: Role) -> Price | None:
-    """What the calls of a model's role cost; None where nobody knows."""
+    """Return the role's own price, the listed one, or one assumed from the model's family; else None."""
     options = role.options
     if "price_in" in options and "price_out" in options:
-        into = Decimal(options["price_in"])
-        return OwnPrice(into, Decimal(options.get("price_cached", into)), Decimal(options["price_out"]))
-    return _listed(role)
-
-
-def _listed(role: Role) -> Price | None:
-    """The price by name, of the provider itself or of the server at the role's `base_url`."""
+        into, written = Decimal(options["price_in"]), options.get("price_cache_write")
+        cached, out = Decimal(options.get("price_cached", into)), Decimal(options["price_out"])
+        return OwnPrice(into, cached, out, None if written is None else Decimal(written))
     from genai_prices import Usage, calc_price
 
-    server = role.options.get("base_url")
-    try:
-        if server is None:
-            price = calc_price(Usage(), role.model, provider_id=role.provider).model_price
-        else:
-            price = calc_price(Usage(), role.model, provider_api_url=server).model_price
-    except LookupError:
+    with suppress(LookupError):
+        if server := options.get("base_url"):
+            return ListPrice(calc_price(Usage(), role.model, provider_api_url=server).model_price)
+        return ListPrice(calc_price(Usage(), role.model, provider_id=role.provider).model_price)
+    if (found := _VENDORS_NAME.search(role.model.lower())) is None:
         return None
+    name, vendor = found[0], _VENDORS[found[1]]
+    with suppress(LookupError):
+        return ListPrice(calc_price(Usage(), name, provider_id=vendor).model_price)
+    family = [model for model in _models_of(vendor) if _family(model.id) == _family(name)]
+    if not family:
+        return dearest_price(vendor, role.model)
+    newest = max(_version(model.id) for model in family)
+    return _dearest((model for model in family if _version(model.id) == newest), role.model)
 
-    def total(tokens: Tokens) -> Decimal:
-        usage = Usage(
-            input_tokens=tokens.into,
-            cache_read_tokens=tokens.cached,
-            cache_write_tokens=tokens.written,
-            output_tokens=tokens.out,
+
+def budget_price(role: Role) -> Price:
+    """Return the price at which a budget in money pays for a role's model. There is always one."""
+    return price_of(role) or dearest_price(role.provider, role.model)
+
+
+def dearest_price(vendor: str, unlisted: str) -> ListPrice:
+    """Return the price to assume for a model of no known family: the highest of the newest generation."""
+    models = _models_of(vendor)
+    newest = max(_version(model.id)[:1] for model in models)
+    return _dearest((model for model in models if _version(model.id)[:1] == newest), unlisted)
+
+
+def _dearest(models: Iterable["ModelInfo"], unlisted: str) -> ListPrice:
+    prices = (
+        ListPrice(
+            model.get_prices(datetime.now(UTC)),
+            f"{unlisted} has no list price, so it is booked as {model.id} plus {MARGIN_PERCENT} %",
         )
-        return Decimal(price.calc_price(usage)["total_price"])
+        for model in models
+    )
+    return max(prices, key=lambda price: price.nano_usd(_SAMPLE))
 
-    return ListPrice(total)
 
-
-def _is_priced(role: Role) -> bool:
-    """Whether the price of a role's model is known, or may be: some coding agents choose the model."""
-    if role.model or price_of(role) is not None:
-        return price_of(role) is not None
+def _models_of(vendor: str) -> list["ModelInfo"]:
+    """Return a vendor's own models. Some vendors also list those of others."""
     from genai_prices.data_snapshot import get_snapshot
 
-    server = role.options.get("base_url")
-    try:
-        get_snapshot().find_provider(None, None if server else role.provider, server)
-    except LookupError:
-        return False
-    return True
+    listed = get_snapshot().find_provider(None, vendor, None).models
+    return [one for one in listed if (found := _VENDORS_NAME.match(one.id)) and _VENDORS[found[1]] == vendor]
 
 
-def unpriced(role: Role) -> BadInput | None:
-    """Why a job that has a budget in money can't use a role; None where it can."""
-    for place, one in role.by_provider():
-        if one.provider in MODEL_PROVIDERS and not _is_priced(one):
-            model = f"the model {one.model!r}" if one.model else "a model"
-            return BadInput(
-                "budget.usd",
-                f"the role {role.name!r} uses {model} ({server_of(one)}), whose price is not known",
-                f"Set the options price_in and price_out (and price_cached) of {place} in the roles file, in "
-                "dollars for a million tokens (0 where it is free), or use budget.tokens",
-            )
-    return None
+def _family(model: str) -> frozenset[str]:
+    """Return the words of a model's name, such as `claude` and `opus`."""
+    return frozenset(re.findall(r"[a-z]+", model)) - _NOT_A_FAMILY
+
+
+def _version(model: str) -> tuple[int, ...]:
+    """Return major and minor version; a date in the name is neither."""
+    found = re.search(r"(?<!\d)(\d)(?:[.-](\d\d?))?(?!\d)", model)
+    return (int(found[1]), int(found[2] or 0)) if found else ()

@@ -18,6 +18,7 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens
 from codeconvoy.workers.source_code import tokens
 
 Credentials = Mapping[str, str]
@@ -71,8 +72,8 @@ class Meter(Protocol):
         """
         ...
 
-    def count(self, spent: Amounts) -> None:
-        """A request has cost so much."""
+    def count(self, spent: Amounts, assumption: str = "") -> None:
+        """Add the cost of a request. `assumption` is the reason if that cost is not known exactly."""
         ...
 
 
@@ -98,7 +99,8 @@ class Receiver(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Forwarded:
-    """A request of a program that calls the model's API itself. It is sent as it is, but for the key."""
+    """A request of a program that calls the model's API itself. It is sent as it is, but for the key and
+    the limit of its output."""
 
     method: str
     target: str
@@ -113,7 +115,13 @@ class Forwarded:
     """The response was asked for as events."""
     receiver: Receiver
     limits: tuple[str, ...] = ()
-    """The fields of which one is added, to limit the output tokens. Empty: the program has set a limit."""
+    """The fields of which one is added, to limit the output tokens. Empty: no limit is needed."""
+    own_limit: int | None = None
+    """The limit that the program has set, in the fields of `limits`. It is lowered to the call's."""
+    needed_output: int = 0
+    """Output tokens for which the call rather waits than go with fewer."""
+    surcharges: Surcharges = NO_SURCHARGES
+    """The most that the request can bring."""
     hides_usage: bool = False
     """The usage is asked for, which the program has not done: so it does not get it."""
 
@@ -174,6 +182,15 @@ class Reply:
     """It was given to the same prompt before, and nothing was paid for it now."""
     body: bytes = b""
     """The response as the server sent it, if the request was forwarded."""
+    surcharges: Surcharges = NO_SURCHARGES
+
+    @property
+    def tokens(self) -> Tokens:
+        """What is billed for the reply."""
+        usage = self.usage
+        return Tokens(
+            usage.tokens_in, usage.tokens_cached, usage.tokens_out, self.tokens_written, self.surcharges
+        )
 
 
 class Failure(StrEnum):
@@ -233,6 +250,9 @@ class CallFailed(AgentError):
         """Features of the API that the server does not take: another request should do without them."""
         self.at_once = at_once
         """The requests that the server takes at a time, if it refused one more; 0: it named no number."""
+        self.billed: Tokens | None = None
+        """What the request has used, if the server ended its reply with an error."""
+        self.is_billed_estimated = False
 
     def __str__(self) -> str:
         return self.reason

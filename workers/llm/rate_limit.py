@@ -25,6 +25,7 @@ from codeconvoy.workers.llm.provider import (
     input_tokens,
 )
 from codeconvoy.workers.llm.shared_state import Cells
+from codeconvoy.workers.source_code.tokens import estimate as estimate_tokens
 
 DECREASE = 0.5
 INCREASE = 0.02
@@ -37,6 +38,8 @@ COOL_SECONDS = 1.0
 """How long the line stands after a 429 that does not say for how long."""
 LONGEST_WAIT = 30.0
 """Seconds that a call waits in line with its slot; behind that its task waits without one."""
+_COUNTS_NEW_TOKENS = "anthropic"
+"""Its rate limits count neither cache reads nor output that is only allowed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +159,7 @@ class LimitedProvider(Provider):
             Unavailable: nor was one, and the place in line is given back.
             CallFailed: the call failed.
         """
-        reserved, patience = estimate(request), min(LONGEST_WAIT, request.deadline_seconds)
+        reserved, patience = estimate(request, self.name), min(LONGEST_WAIT, request.deadline_seconds)
         wait = await self._cells.change(
             self._cell, lambda state, now: take_place(state, now, self._rates, reserved, patience)
         )
@@ -181,7 +184,9 @@ class LimitedProvider(Provider):
         await self._cells.change(
             self._cell, lambda state, now: told(state, now, limited=False, retry_after=None)
         )
-        await self._settle(reserved, reply.usage.tokens_in + reply.usage.tokens_out)
+        usage = reply.usage
+        uncounted = usage.tokens_cached if self.name == _COUNTS_NEW_TOKENS else 0
+        await self._settle(reserved, usage.tokens_in - uncounted + usage.tokens_out)
         return reply
 
     async def _settle(self, reserved: int, used: int) -> None:
@@ -195,6 +200,8 @@ class LimitedProvider(Provider):
         await self._provider.close()
 
 
-def estimate(request: Call) -> int:
-    """The tokens that a call may take at most, about: its input, and all of its output."""
+def estimate(request: Call, provider: str = "") -> int:
+    """Return about how many tokens a provider counts against its rate when a call begins."""
+    if provider == _COUNTS_NEW_TOKENS:  # of a forwarded request, these texts are only what is new
+        return estimate_tokens(request.system, *(message.content for message in request.messages))
     return input_tokens(request) + request.max_output_tokens

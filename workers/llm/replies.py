@@ -9,9 +9,13 @@ from typing_extensions import override
 
 from codeconvoy.workers.llm.exchange import Document, PartialReply, ReplyReader
 from codeconvoy.workers.llm.finish_reasons import CHAT, MESSAGES, RESPONSES, later
+from codeconvoy.workers.llm.usage import Surcharges, percent_of
 
 _TEXT_PARTS = (None, "text", "output_text")
 _TOOL_ITEMS = ("function_call", "custom_tool_call")
+_COUNTS = ("input_tokens", "cache_read_input_tokens", "cache_creation_input_tokens", "output_tokens")
+_BILLED_APART = ("compaction", "advisor_message")
+"""Anthropic's iterations whose tokens are not in the totals of a message."""
 _LAST = ("response.completed", "response.incomplete", "response.failed", "response.cancelled")
 
 
@@ -36,12 +40,15 @@ class Completion(ReplyReader):
             details = usage.get("prompt_tokens_details") or {}
             cached = details.get("cached_tokens") or 0
             self.partial.usage = usage.get("prompt_tokens"), cached, usage.get("completion_tokens")
+            self.partial.tokens_written = details.get("cache_write_tokens") or 0
+            self.partial.surcharges = Surcharges(percent=percent_of(document))
         return False
 
     def _add_choice(self, choice: Document) -> None:
         partial, part = self.partial, choice.get("delta") or {}
         if "delta" in choice:
             self._has_deltas = True
+            partial.streamed_chars += _chars(part)
         elif message := choice.get("message"):
             part = message
             partial.text = "" if self._has_deltas and text_of(message.get("content")) else partial.text
@@ -62,6 +69,7 @@ class Response(ReplyReader):
     @override
     def add(self, document: Document) -> bool:
         event = document.get("type")
+        self.partial.streamed_chars += _chars(document.get("delta"))
         if event == "response.output_text.delta":
             self.partial.text += document["delta"]
         elif event in _LAST or "output" in document:
@@ -85,7 +93,13 @@ class Response(ReplyReader):
         details = response.get("incomplete_details") or {}
         partial.finish_reason = str(details.get("reason") or response.get("status") or "")
         if usage := response.get("usage"):
-            cached = (usage.get("input_tokens_details") or {}).get("cached_tokens") or 0
+            inputs = usage.get("input_tokens_details") or {}
+            cached, partial.tokens_written = (
+                inputs.get("cached_tokens") or 0,
+                inputs.get("cache_write_tokens") or 0,
+            )
+            searches = sum(item.get("type") == "web_search_call" for item in response["output"])
+            partial.surcharges = Surcharges(searches=searches, percent=percent_of(response))
             partial.usage = usage.get("input_tokens"), cached, usage.get("output_tokens")
 
 
@@ -110,6 +124,7 @@ class MessagesReader(ReplyReader):
                 self._add_blocks({"content": [document["content_block"]]})
             case "content_block_delta":
                 partial.text += text_of(document["delta"].get("text"))
+                partial.streamed_chars += _chars(document["delta"])
             case "message_delta":
                 self._count(document)
                 partial.finish_reason = str(document["delta"].get("stop_reason") or partial.finish_reason)
@@ -128,12 +143,18 @@ class MessagesReader(ReplyReader):
 
     def _count(self, event: Document) -> None:
         self._counts |= {name: n for name, n in (event.get("usage") or {}).items() if n is not None}
-        into, out = self._counts.get("input_tokens"), self._counts.get("output_tokens")
-        cached = self._counts.get("cache_read_input_tokens", 0)
-        written = self._counts.get("cache_creation_input_tokens", 0)
-        if into is not None:
-            self.partial.usage = into + cached + written, cached, out
-            self.partial.tokens_written = written
+        counts = self._counts
+        if "input_tokens" not in counts:
+            return
+        billed = [counts, *(one for one in counts.get("iterations", ()) if one.get("type") in _BILLED_APART)]
+        into, cached, written, out = (sum(one.get(name) or 0 for one in billed) for name in _COUNTS)
+        self.partial.usage = into + cached + written, cached, out if "output_tokens" in counts else None
+        self.partial.tokens_written = written
+        self.partial.surcharges = Surcharges(
+            written_1h=sum(_number(one.get("cache_creation"), "ephemeral_1h_input_tokens") for one in billed),
+            searches=_number(counts.get("server_tool_use"), "web_search_requests"),
+            percent=percent_of({**counts, "service_tier": None}),  # Anthropic's priority tier is prepaid
+        )
 
 
 @dataclass(slots=True)
@@ -150,6 +171,9 @@ class GeneratedContent(ReplyReader):
         parts = (candidate.get("content") or {}).get("parts") or ()
         partial.text += "".join(text_of(part) for part in parts if not part.get("thought"))
         partial.calls_tools |= any("functionCall" in part for part in parts)
+        partial.streamed_chars += _chars(parts)
+        if queries := (candidate.get("groundingMetadata") or {}).get("webSearchQueries"):
+            partial.surcharges = Surcharges(searches=len(queries))
         blocked = (document.get("promptFeedback") or {}).get("blockReason")
         partial.finish_reason = str(candidate.get("finishReason") or blocked or partial.finish_reason)
         if usage := document.get("usageMetadata"):
@@ -157,6 +181,25 @@ class GeneratedContent(ReplyReader):
             out = usage.get("candidatesTokenCount", 0) + usage.get("thoughtsTokenCount", 0)
             partial.usage = into, usage.get("cachedContentTokenCount", 0), out
         return bool(partial.finish_reason)
+
+
+def _number(counts: object, name: str) -> int:
+    number = counts.get(name) if isinstance(counts, dict) else 0
+    return number if isinstance(number, int) and 0 < number < 2**31 else 0
+
+
+def _chars(delta: object) -> int:
+    """Return the length of the output in a part of a stream."""
+    match delta:
+        case str():
+            return len(delta)
+        case list():
+            return sum(map(_chars, delta))
+        case dict():
+            return sum(
+                _chars(value) for name, value in delta.items() if name not in ("type", "role", "signature")
+            )
+    return 0
 
 
 def text_of(content: object) -> str:

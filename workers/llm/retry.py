@@ -59,7 +59,7 @@ class RetryingProvider(Provider):
             return await self._tried(request, reasons)
         except CallFailed as failed:
             failed.reason = counted(reasons)
-            if failed.failure is Failure.RATE_LIMITED:
+            if failed.failure is Failure.RATE_LIMITED and failed.retryable:
                 remedy = "Wait, or lower the role's rate"
                 raise ModelUnavailable(failed.server, failed.cause, remedy) from failed
             raise
@@ -69,7 +69,7 @@ class RetryingProvider(Provider):
         ends = clock() + request.deadline_seconds
 
         def worth_it(error: BaseException) -> bool:
-            if not isinstance(error, CallFailed) or error.failure not in _PASSING:
+            if not isinstance(error, CallFailed) or error.failure not in _PASSING or not error.retryable:
                 return False
             pause = error.retry_after or 0.0
             return pause <= LONGEST_PAUSE and clock() + pause < ends

@@ -114,7 +114,7 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
         raise BadInput(f"roles.{role.name}.options.base_url", reason, remedy)
     model = program.model
     known = _OPENAI_OPTIONS if model.provider == "openai" else _MODEL_OPTIONS
-    _check_options(role, {**known, **OWN_OPTIONS})
+    _check_options(role, {**known, **OWN_OPTIONS, "wait_seconds": _NUMBER})
     check_prices(model)
     if program.preset.needs_model and not role.model:
         remedy = f"Set model under [roles.{role.name}] in the roles file"
@@ -227,6 +227,7 @@ _MODEL_OPTIONS: Mapping[str, tuple[str, str]] = {
     "max_prompt_chars": _COUNT,
     "price_in": _NUMBER,
     "price_cached": _NUMBER,
+    "price_cache_write": _NUMBER,
     "price_out": _NUMBER,
     "reply_ttl_seconds": _COUNT,
     "requests_per_minute": _NUMBER,

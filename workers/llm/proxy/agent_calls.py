@@ -5,20 +5,23 @@ again.
 """
 
 import asyncio
+import re
 from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from tenacity import AsyncRetrying, retry_if_exception, stop_after_delay, wait_random_exponential
-
 from codeconvoy.schemas.budget import has_cap
-from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
+from codeconvoy.schemas.errors import AgentError, BadInput, BusError, OverBudget, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.workers.llm.context_window import context_window
-from codeconvoy.workers.llm.provider import Call, CallFailed, Forwarded, Origin, Provider, Reply
+from codeconvoy.workers.llm.provider import Call, Forwarded, Origin, Reply, server_of
 from codeconvoy.workers.llm.proxy.conversation import (
     Conversation,
-    may_grow,
+    CountedRequest,
+    RequestPart,
     messages_of,
+    name_of,
     parts_of,
     system_of,
 )
@@ -26,8 +29,11 @@ from codeconvoy.workers.llm.proxy.endpoints import Asked, read_request
 from codeconvoy.workers.llm.proxy.identity import Identities
 from codeconvoy.workers.llm.proxy.models import Models
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
-from codeconvoy.workers.llm.proxy.refusals import is_final, not_found, refusal_of
-from codeconvoy.workers.llm.usage import total
+from codeconvoy.workers.llm.proxy.refusals import invalid, is_final, not_found, refusal_of
+from codeconvoy.workers.llm.proxy.request_body import thinking_budget
+from codeconvoy.workers.llm.proxy.server_tools import may_grow, web_tools
+from codeconvoy.workers.llm.proxy.waits import WAIT_SECONDS, Report, Waits
+from codeconvoy.workers.llm.usage import Surcharges, percent_of, total
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -36,25 +42,32 @@ MAX_OUTPUT_TOKENS = 32_000
 """Of a request that names no limit, if its job has a budget."""
 UNKNOWN_WINDOW = 1_000_000
 """Tokens that a model is taken to read at most if nobody knows."""
-CALL_SECONDS = 600.0
-"""As long as the agents' own clients wait for a reply."""
-WAIT_SECONDS = 240.0
-"""For which a request waits until a call can be made. After that its agent asks again."""
+USUAL_OUTPUT_TOKENS = 8_192
+"""A request waits for the other calls of its job rather than go with a lower limit."""
+GROWTH = 4
+"""After a longer reply it waits for this multiple of that reply, which may have been cut off."""
+MAX_SEARCHES = 20
+"""Held for a request with a web tool."""
 CLOSE_SECONDS = 2.0
 """Until requests in flight are cancelled."""
-_PAUSES = wait_random_exponential(multiplier=0.2, max=5.0)
+_CACHED_FOR_AN_HOUR = re.compile(rb'"ttl": ?"1h"')
+_COMPACTS = re.compile(rb'"type": ?"compact_\d')
 
 
 class AgentCalls:
     """The model calls of one agent."""
 
-    def __init__(self, models: Models, origin: Origin) -> None:
-        """`origin` is the agent's task."""
+    def __init__(self, models: Models, origin: Origin, seconds: float, report: Report | None) -> None:
+        """The arguments are those of `ModelProxy.open`."""
         self._models, self._origin = models, origin
+        self._seconds, self._report = seconds, report
+        patience = float(models.role.options.get("wait_seconds", WAIT_SECONDS))
+        self._waits = Waits(server_of(models.role), patience)
+        self._last_output = 0
         self._conversation, self._identities = Conversation(), Identities()
         self._delivered: Counter[str] = Counter()
         """Replies that the agent has got, by request: if it asks the same again it wants another one."""
-        self._running: set[asyncio.Task[web.StreamResponse]] = set()
+        self._running: dict[asyncio.Task[web.StreamResponse], HttpReceiver] = {}
         self.spent: Usage | None = None
         """What all calls together have cost; None before the first one. Final once the proxy is closed: an
         agent may end before its last call is settled."""
@@ -70,15 +83,21 @@ class AgentCalls:
         """Requests that are being answered."""
         return len(self._running)
 
+    @property
+    def waiting(self) -> str:
+        """Why the agent waits for its model; empty if it does not."""
+        return self._models.redact(self._waits.cause)
+
     async def answer(self, http: "web.Request") -> "web.StreamResponse":
         """Answer one HTTP request.
 
         If its agent hangs up, the reply is received all the same: so it is known what it costs, and an agent
         that asks again gets it.
         """
-        running = asyncio.create_task(self._answer(http))
-        self._running.add(running)
-        running.add_done_callback(self._running.discard)
+        receiver = HttpReceiver(http)
+        running = asyncio.create_task(self._answer(http, receiver))
+        self._running[running] = receiver
+        running.add_done_callback(self._running.pop)
         return await asyncio.shield(running)
 
     async def close(self) -> None:
@@ -89,20 +108,30 @@ class AgentCalls:
                 running.cancel()
             await asyncio.gather(*late, return_exceptions=True)
 
-    async def _answer(self, http: "web.Request") -> "web.StreamResponse":
-        receiver, api = HttpReceiver(http), self._models.role.provider
+    async def _answer(self, http: "web.Request", receiver: HttpReceiver) -> "web.StreamResponse":
+        api = self._models.role.provider
+        on_web = ""
         try:
             if self.failure is not None:
                 raise self.failure
             body = await http.read()
             asked = read_request(api, http.method, http.path_qs, dict(http.headers), body)
+            on_web = ", ".join(web_tools(asked.document))
+            if on_web and not self._models.has_internet:
+                reason = f"{on_web} is not available: the role's option internet is false"
+                return receiver.refuse(invalid(api, reason))
             reply = await self._call(asked, receiver)
         except BadInput as bad:
             return receiver.refuse(not_found(api, str(bad)))
         except (AgentError, Unavailable) as error:
+            if on_web and isinstance(error, OverBudget):  # the rest may pay for many ordinary calls
+                return receiver.refuse(invalid(api, f"{on_web} may cost more than is left of the budget"))
             if isinstance(error, AgentError) and is_final(error):
                 self.failure = self.failure or error
                 self.failed.set()
+            elif self._report is not None and self.waiting and not receiver.has_begun:
+                with suppress(Unavailable, BusError):  # the next request that waits in vain reports it
+                    await self._report(self.waiting)
             return receiver.refuse(refusal_of(api, error, self._models.redact))
         return await receiver.complete(reply)
 
@@ -110,21 +139,29 @@ class AgentCalls:
         """Make a call, or wait until one can be made."""
         model, parts = asked.model or self._models.role.model, parts_of(asked.document)
         provider = self._models.provider_of(model)
-        bound, new = self._conversation.compare(parts)
-        if may_grow(asked.document):
-            bound = max(bound, context_window(self._models.role.provider, model) or UNKNOWN_WINDOW)
+        await self._settled()
+        bound, new = await self._most_input(asked, model, parts)
         identity = self._identities.of(asked.target, asked.document, parts)
         origin, number = self._origin, self._delivered[identity]
-        default = int(self._models.role.options.get("max_output_tokens", MAX_OUTPUT_TOKENS))
+        own_limit = max(asked.limits.values(), default=None)
+        roles_limit = int(self._models.role.options.get("max_output_tokens", 0))
+        limit = min(filter(None, (own_limit, roles_limit)), default=MAX_OUTPUT_TOKENS)
         forwarded = Forwarded(
             method=asked.method,
             target=asked.target,
             headers=asked.headers,
             body=asked.body,
             identity=f"{origin.job_id}:{origin.task_id}:{origin.round}:{identity}:{number}",
-            max_tokens_in=0 if asked.is_free else bound,
+            max_tokens_in=bound,
             is_stream=asked.is_stream,
-            limits=asked.endpoint.limits if asked.limit is None and has_cap(origin.budget) else (),
+            limits=tuple(asked.limits)
+            or (asked.endpoint.limits if roles_limit or has_cap(origin.budget) else ()),
+            own_limit=own_limit,
+            # Lowering the thinking budget would invalidate the server's cache of the conversation.
+            needed_output=max(
+                USUAL_OUTPUT_TOKENS, GROWTH * self._last_output, thinking_budget(asked.document) + 1
+            ),
+            surcharges=_most_surcharges(asked, bound),
             hides_usage=asked.lacks_usage,
             receiver=receiver,
         )
@@ -132,34 +169,56 @@ class AgentCalls:
             model=model,
             system=system_of(new),
             messages=messages_of(new),
-            max_output_tokens=0 if asked.is_free else asked.limit or default,
-            deadline_seconds=CALL_SECONDS,
+            max_output_tokens=0 if asked.is_free else limit,
+            deadline_seconds=self._seconds,
             origin=origin,
             forwarded=forwarded,
         )
-        reply = await _tried(provider, call, receiver)
+        reply = await self._waits.call(provider, call, receiver)
         self._delivered[identity] += not receiver.is_gone()
         self.has_new_reply = self.has_new_reply or not reply.recorded
         self.spent = total([*([self.spent] if self.spent else []), reply.usage])
         if not reply.usage_estimated:
-            self._conversation.add(parts, reply.usage.tokens_in)
+            self._last_output = reply.usage.tokens_out
+            counted = CountedRequest.of(parts, reply.usage.tokens_in)
+            self._conversation.add(counted)
+            if name := _cell(model, parts):
+                await self._models.counts.change(name, lambda _state, _now: (counted, None))
         return reply
 
+    async def _settled(self) -> None:
+        """Wait until the replies that the agent has got are booked: their usage bounds its next request."""
+        if answered := [task for task, receiver in self._running.items() if receiver.has_ended]:
+            await asyncio.wait(answered, timeout=CLOSE_SECONDS)
 
-async def _tried(provider: Provider, call: Call, receiver: HttpReceiver) -> Reply:
-    """Make a call, again and again until one succeeds or the agent has got a part of the reply."""
+    async def _most_input(
+        self, asked: Asked, model: str, parts: Sequence[RequestPart]
+    ) -> tuple[int, Sequence[RequestPart]]:
+        """Return the most input tokens that the server can count, and the parts that are new."""
+        bound, new = self._conversation.compare(parts)
+        if asked.is_free:
+            return 0, new
+        # The conversation may come from another worker. By its bytes it would seem four times as large.
+        name = _cell(model, parts) if name_of(new) == name_of(parts) else ""
+        if name and (earlier := await self._models.counts.look(name)):
+            self._conversation.add(earlier)
+            bound = self._conversation.compare(parts)[0]
+        window = context_window(self._models.role.provider, model) or UNKNOWN_WINDOW
+        if "context-1m" in str(asked.headers):  # Anthropic's beta, for models that are listed with less
+            window = max(window, UNKNOWN_WINDOW)
+        bound = window if may_grow(asked.document) else min(bound, window)
+        return bound * (2 if _COMPACTS.search(asked.body) else 1), new
 
-    def may_pass(error: BaseException) -> bool:
-        if receiver.has_begun or receiver.is_gone():
-            return False
-        return isinstance(error, Unavailable) or (isinstance(error, CallFailed) and error.retryable)
 
-    retrying = AsyncRetrying(
-        sleep=asyncio.sleep,
-        stop=stop_after_delay(WAIT_SECONDS),
-        wait=_PAUSES,
-        retry=retry_if_exception(may_pass),
-        reraise=True,
+def _cell(model: str, parts: Sequence[RequestPart]) -> str:
+    """Return under which name the size of a conversation is shared; empty if it has just begun."""
+    name = name_of(parts)
+    return name and f"{model}:{name}"
+
+
+def _most_surcharges(asked: Asked, tokens_in: int) -> Surcharges:
+    return Surcharges(
+        written_1h=tokens_in if _CACHED_FOR_AN_HOUR.search(asked.body) else 0,
+        searches=MAX_SEARCHES if tokens_in and web_tools(asked.document) else 0,
+        percent=percent_of(asked.document),
     )
-    reply: Reply = await retrying(provider.call, call)
-    return reply

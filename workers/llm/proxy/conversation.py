@@ -13,9 +13,10 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.workers.llm.budget import MESSAGE_TOKENS, OVERHEAD_TOKENS
 from codeconvoy.workers.llm.dialect import GEMINI_CONFIG
 from codeconvoy.workers.llm.provider import Message
+from codeconvoy.workers.llm.proxy.attachments import correction
+from codeconvoy.workers.llm.worst_case import MESSAGE_TOKENS, OVERHEAD_TOKENS
 
 REMEMBERED = 16
 """Requests that are compared with: the main conversation, and those of agents that it has started."""
@@ -24,12 +25,9 @@ _SYSTEM = ("system", "instructions", "systemInstruction", "system_instruction")
 _FORMATS = ("text", "response_format", "output_config", GEMINI_CONFIG)
 PART_FIELDS = frozenset(("tools", *_ITEMS, *_SYSTEM, *_FORMATS))
 """The fields of a request's body that are split into parts."""
-_LOCAL_TOOLS = (None, "function", "custom", "namespace", "local_shell")
 _GEMINI_CALLS = ("functionCall", "functionResponse")
 _TEXTS = ("content", "output", "tool_calls", "parts", "response", *_GEMINI_CALLS)
 """The fields of a message that may hold texts."""
-_REFERENCES = ("previous_response_id", "conversation", "prompt", "cachedContent")
-_GEMINI_TOOLS = frozenset(("functionDeclarations",))
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,31 +39,52 @@ class RequestPart:
     """As JSON, without ids and marks for the server's cache."""
     message: Message | None
     """As people read it; None for other parts."""
+    most_tokens: int
+    """A token is at least one byte, except in attachments."""
+
+
+class CountedRequest(msgspec.Struct, frozen=True, array_like=True):
+    """A request whose input the server has counted."""
+
+    digests: tuple[bytes, ...] = ()
+    tokens_in: int = 0
+    excess: int = 0
+    """The tokens beyond what its bytes explain, as from a gateway that adds a prompt of its own."""
+
+    @classmethod
+    def of(cls, parts: Sequence[RequestPart], tokens_in: int) -> "CountedRequest":
+        """Return the request that has these parts."""
+        return cls(tuple(part.digest for part in parts), tokens_in, max(0, tokens_in - _bound(parts)))
 
 
 @dataclass(slots=True)
 class Conversation:
     """The requests of one agent that were answered."""
 
-    _counted: deque[tuple[Counter[bytes], int]] = field(default_factory=lambda: deque(maxlen=REMEMBERED))
-    """Their parts, with the input tokens that the server counted."""
+    _counted: deque[CountedRequest] = field(default_factory=lambda: deque(maxlen=REMEMBERED))
 
     def compare(self, parts: Sequence[RequestPart]) -> tuple[int, Sequence[RequestPart]]:
         """Return the most input tokens of a request, and its parts that no earlier one had."""
-        best = _bound(parts) + OVERHEAD_TOKENS, parts
-        for known, counted in self._counted:
-            left, new = known.copy(), []
-            for part in parts:
-                if left[part.digest]:
-                    left[part.digest] -= 1
-                else:
-                    new.append(part)
-            best = min(best, (counted + _bound(new), new), key=lambda found: found[0])
-        return best
+        by_bytes = _bound(parts) + OVERHEAD_TOKENS
+        if not self._counted:
+            return by_bytes, parts
+        compared = ((known, _new_parts(parts, known)) for known in reversed(self._counted))
+        closest, new = min(compared, key=lambda pair: _bound(pair[1]))
+        return min(by_bytes + closest.excess, closest.tokens_in + _bound(new)), new
 
-    def add(self, parts: Sequence[RequestPart], tokens_in: int) -> None:
-        """Remember a request for which the server counted so many input tokens."""
-        self._counted.append((Counter(part.digest for part in parts), tokens_in))
+    def add(self, request: CountedRequest) -> None:
+        """Remember a request."""
+        self._counted.append(request)
+
+
+def _new_parts(parts: Sequence[RequestPart], known: CountedRequest) -> list[RequestPart]:
+    left, new = Counter(known.digests), []
+    for part in parts:
+        if left[part.digest]:
+            left[part.digest] -= 1
+        else:
+            new.append(part)
+    return new
 
 
 def parts_of(document: Mapping[str, Any]) -> Sequence[RequestPart]:
@@ -78,14 +97,10 @@ def parts_of(document: Mapping[str, Any]) -> Sequence[RequestPart]:
     ]
 
 
-def may_grow(document: Mapping[str, Any]) -> bool:
-    """Whether the server adds to what a request holds: the results of its own tools, or what it keeps."""
-    tools = [tool for tool in _listed(document.get("tools")) if isinstance(tool, dict)]
-    if "contents" in document:
-        has_others = any(tool.keys() - _GEMINI_TOOLS for tool in tools)
-    else:
-        has_others = any(tool.get("type") not in _LOCAL_TOOLS for tool in tools)
-    return has_others or any(map(document.get, _REFERENCES))
+def name_of(parts: Sequence[RequestPart]) -> str:
+    """Return a name that all requests of a conversation share after its first reply; empty before that."""
+    replies = (part for part in parts if part.message and part.message.role in ("assistant", "model"))
+    return next((part.digest.hex() for part in replies), "")
 
 
 def system_of(parts: Sequence[RequestPart]) -> str:
@@ -99,8 +114,7 @@ def messages_of(parts: Sequence[RequestPart]) -> tuple[Message, ...]:
 
 
 def _bound(parts: Sequence[RequestPart]) -> int:
-    """The most tokens of some parts: a token is at least one byte."""
-    return sum(len(part.content) + MESSAGE_TOKENS for part in parts)
+    return sum(part.most_tokens for part in parts)
 
 
 def _listed(value: object) -> Sequence[object]:
@@ -113,7 +127,8 @@ def _part(content: object, role: str | None) -> RequestPart:
     message = None
     if role is not None:
         message = Message(_role(content) or role, "\n".join(_said(content)))
-    return RequestPart(sha256(plain).digest(), plain, message)
+    most = len(plain) + MESSAGE_TOKENS + (correction(content) if message else 0)
+    return RequestPart(sha256(plain).digest(), plain, message, most)
 
 
 def _role(content: object) -> str:

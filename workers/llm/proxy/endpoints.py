@@ -69,11 +69,14 @@ class Asked:
     """Empty if the request names none."""
 
     @property
-    def limit(self) -> int | None:
-        """The most output tokens; None if the request sets no limit."""
-        fields = {**self.document, **(self.document.get(GEMINI_CONFIG) or {})}
-        limits = (fields.get(name) for name in self.endpoint.limits)
-        return next((number for number in limits if isinstance(number, int) and number > 0), None)
+    def limits(self) -> Mapping[str, int]:
+        """The limits of output tokens that the request sets, by field."""
+        config = self.document.get(GEMINI_CONFIG)
+        fields = (
+            config if isinstance(config, dict) and GEMINI_LIMIT in self.endpoint.limits else self.document
+        )
+        given = {name: fields.get(name) for name in self.endpoint.limits}
+        return {name: number for name, number in given.items() if isinstance(number, int) and number > 0}
 
     @property
     def is_free(self) -> bool:

@@ -14,8 +14,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.certificates import trusted
-from codeconvoy.workers.llm.dialect import GEMINI_CONFIG, GEMINI_LIMIT
-from codeconvoy.workers.llm.exchange import DONE, ReplyReader, documents, error_in, note_refusals
+from codeconvoy.workers.llm.exchange import DONE, ReplyReader, documents, error_in, note_refusals, with_usage
 from codeconvoy.workers.llm.finish_reasons import stop_for
 from codeconvoy.workers.llm.http_errors import (
     connection_failure,
@@ -35,9 +34,12 @@ from codeconvoy.workers.llm.provider import (
     reply_of,
 )
 from codeconvoy.workers.llm.proxy.endpoints import reader_for
+from codeconvoy.workers.llm.proxy.request_body import added_fields, lowered_fields, with_fields
 from codeconvoy.workers.llm.servers import ServerAccess
 from codeconvoy.workers.redact import MARK, Redactor, spellings
 
+IDLE_SECONDS = 600.0
+"""Of silence. Claude Code and Codex bear 300 s in a stream, and Claude Code waits 600 s for a whole reply."""
 _OF_CONNECTION = frozenset(
     (
         *("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade", "host", "expect"),
@@ -47,7 +49,6 @@ _OF_CONNECTION = frozenset(
 )
 """Headers that belong to one of the two connections."""
 _KEYS = frozenset(("authorization", "x-api-key", "api-key", "x-goog-api-key"))
-_Fields = dict[str, msgspec.Raw]
 _PAUSED = "pause_turn"
 """The finish reason of Anthropic's API if the agent shall send the reply back, for the server to go on."""
 _REQUEST_IDS = ("x-request-id", "request-id")
@@ -59,6 +60,7 @@ _USAGE = re.compile(rb'data: ?\{[^\n]*"choices": ?\[\][^\n]*\n(?:\r?\n)?')
 class _Response:
     """The part of a response that has been received."""
 
+    request: Call
     reader: ReplyReader | None
     body: list[bytes] = field(default_factory=list)
     """Without secrets."""
@@ -110,21 +112,27 @@ class ForwardingProvider(Provider):
             raise connection_failure(self._server, error, is_timeout=is_timeout) from error
 
     async def _forward(self, request: Call, sent: Forwarded) -> Reply:
-        added = _added(request, sent)
+        added = added_fields(request, sent)
+        idle = self._idle if sent.is_stream else max(self._idle, IDLE_SECONDS)
         async with self._client.stream(
             sent.method,
             self._access.url + sent.target,
             headers={**without(sent.headers, _OF_CONNECTION | _KEYS), **self._access.headers},
-            content=with_fields(sent.body, added) or None,
-            timeout=timeout_of(stream=sent.is_stream, idle_seconds=self._idle),
+            content=with_fields(sent.body, added | lowered_fields(request, sent)) or None,
+            timeout=timeout_of(stream=True, idle_seconds=idle),
         ) as response:
             if not response.is_success:
                 failed = await self._refused(response)
                 note_refusals(failed, added)
                 raise failed
-            received = _Response(reader_for(self.name, sent))
-            with shape_of(self._server):
-                await self._receive(response, sent, received)
+            received = _Response(request, reader_for(self.name, sent))
+            try:
+                with shape_of(self._server):
+                    await self._receive(response, sent, received)
+            except httpx2.TransportError:
+                # After an error event it does not matter how the connection ends.
+                if received.failed is None:
+                    raise
             await sent.receiver.end()
             if received.failed is not None:
                 raise received.failed
@@ -157,7 +165,9 @@ class ForwardingProvider(Provider):
         if document is DONE:
             received.is_complete = True
         elif (error := error_in(document)) is not None:
-            failed = said_failure(self._server, error, self._key)
+            failed = with_usage(
+                said_failure(self._server, error, self._key), received.request, reader, document
+            )
             if not received.body:
                 raise failed
             received.failed = failed
@@ -202,9 +212,7 @@ class ForwardingProvider(Provider):
             reason = f"{self._server}: the server ended the stream in the middle of the reply"
             raise CallFailed(Failure.INTERRUPTED, reason)
         stop = self._stop(reader, received.is_complete)
-        usage, written = partial.usage, partial.tokens_written
-        reply = reply_of(self.name, request, partial.text, stop, usage, request_id, written)
-        return replace(reply, body=body)
+        return replace(partial.as_reply(self.name, request, stop, request_id), body=body)
 
     def _stop(self, reader: ReplyReader, is_complete: bool) -> Stop:
         """Why a reply ended. An unknown reason is for the agent to judge, if the reply is complete."""
@@ -245,20 +253,3 @@ class ForwardingProvider(Provider):
 def without(headers: Mapping[str, str], names: frozenset[str]) -> dict[str, str]:
     """Return headers without those of these names, in lower case."""
     return {name.lower(): value for name, value in headers.items() if name.lower() not in names}
-
-
-def _added(request: Call, sent: Forwarded) -> dict[str, object]:
-    """The fields that are added to a request, as far as the server knows them."""
-    limit = next((name for name in sent.limits if name not in request.left_out), None)
-    added: dict[str, object] = {} if limit is None else {limit: request.max_output_tokens}
-    if limit == GEMINI_LIMIT:
-        given = msgspec.json.decode(sent.body).get(GEMINI_CONFIG) or {}
-        added = {GEMINI_CONFIG: {**given, **added}}
-    if sent.hides_usage and "stream_options" not in request.left_out:
-        added["stream_options"] = {"include_usage": True}
-    return added
-
-
-def with_fields(body: bytes, fields: Mapping[str, object]) -> bytes:
-    """Return a JSON object with more fields. The others stay as they are."""
-    return msgspec.json.encode({**msgspec.json.decode(body, type=_Fields), **fields}) if fields else body

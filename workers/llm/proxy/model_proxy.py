@@ -15,6 +15,7 @@ from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import CLOSE_SECONDS, AgentCalls
 from codeconvoy.workers.llm.proxy.models import Models
+from codeconvoy.workers.llm.proxy.waits import Report
 from codeconvoy.workers.llm.servers import ServerAccess
 
 MAX_BODY_BYTES = 32 * 2**20
@@ -24,7 +25,7 @@ MAX_BODY_BYTES = 32 * 2**20
 class ModelProxy:
     """Stands between the coding agents of a role and their model."""
 
-    def __init__(self, role: Role, access: ServerAccess, chain: Chain) -> None:
+    def __init__(self, role: Role, access: ServerAccess, chain: Chain, *, has_internet: bool = False) -> None:
         """Nothing is sent yet.
 
         Args:
@@ -32,23 +33,28 @@ class ModelProxy:
                 options are those of this provider.
             access: the address and credentials of the server.
             chain: puts the safeguards around the calls.
+            has_internet: whether the server may search and fetch from the web for the agents.
         """
-        self._models = Models(role, access, chain)
+        self._models = Models(role, access, chain, has_internet)
 
     @asynccontextmanager
-    async def open(self, origin: Origin, path: Path) -> AsyncIterator[AgentCalls]:
+    async def open(
+        self, origin: Origin, path: Path, seconds: float = 3_600.0, report: Report | None = None
+    ) -> AsyncIterator[AgentCalls]:
         """Serve the agent of one task while the context is open.
 
         Args:
             origin: the task.
             path: of the socket. It is created, for this user only, and removed in the end.
+            seconds: the time that the task has. A reply may take all of it.
+            report: called with the cause if a request has waited in vain.
 
         Raises:
             OSError: the socket can't be created.
         """
         from aiohttp import web
 
-        calls = AgentCalls(self._models, origin)
+        calls = AgentCalls(self._models, origin, seconds, report)
         app = web.Application(client_max_size=MAX_BODY_BYTES)
         app.router.add_route("*", "/{path:.*}", calls.answer)
         runner = web.AppRunner(app, access_log=None, shutdown_timeout=CLOSE_SECONDS)

@@ -6,8 +6,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.prices import price_of
-from codeconvoy.workers.llm.provider import IDLE_SECONDS, Provider, server_of
-from codeconvoy.workers.llm.proxy.forwarding import ForwardingProvider
+from codeconvoy.workers.llm.provider import Provider, server_of
+from codeconvoy.workers.llm.proxy.conversation import CountedRequest
+from codeconvoy.workers.llm.proxy.forwarding import IDLE_SECONDS, ForwardingProvider
 from codeconvoy.workers.llm.servers import ServerAccess
 from codeconvoy.workers.redact import Redactor
 
@@ -15,16 +16,20 @@ MAX_MODELS = 16
 """In one process: each has a rate, a breaker and metrics."""
 REPLY_TTL_SECONDS = 3 * 3_600
 """An agent works for an hour by default, and its task may begin again after a crash."""
+KEEP_COUNTS_SECONDS = 30 * 86_400
+"""As long as a conversation can be continued."""
 
 
 class Models:
     """The models behind one role. Agents use others, too, for small work such as titles."""
 
-    def __init__(self, role: Role, access: ServerAccess, chain: Chain) -> None:
+    def __init__(self, role: Role, access: ServerAccess, chain: Chain, has_internet: bool) -> None:
         """The arguments are those of `ModelProxy`."""
         options = {"reply_ttl_seconds": str(REPLY_TTL_SECONDS), **role.options}
         self.role = replace(role, options=options)
-        self._chain = chain
+        self._chain, self.has_internet = chain, has_internet
+        self.counts = chain.cells("counted", CountedRequest, KEEP_COUNTS_SECONDS)
+        """The last request of each conversation, for the worker that continues it."""
         idle = float(options.get("idle_seconds", IDLE_SECONDS))
         self._forwarding = ForwardingProvider(role.provider, server_of(role), access, idle, chain.redact)
         self._providers: dict[str, Provider] = {}
@@ -49,12 +54,17 @@ class Models:
         return self._providers[model]
 
     def _role_for(self, model: str) -> Role:
-        """The role with another model, at the price of that model if it is known."""
-        if model == self.role.model:
-            return self.role
-        options = {name: v for name, v in self.role.options.items() if not name.startswith("price_")}
-        listed = replace(self.role, model=model, options=options)
-        return listed if price_of(listed) is not None else replace(self.role, model=model)
+        """Return the role with the model of a request.
+
+        The role's prices hold for all models of its own server. At the vendor they hold for the model that it
+        names, perhaps by an alias such as `sonnet`, and for unlisted ones.
+        """
+        own = replace(self.role, model=model)
+        if self.role.model in model or "base_url" in own.options:
+            return own
+        listed = replace(own, options={k: v for k, v in own.options.items() if not k.startswith("price_")})
+        price = price_of(listed)
+        return listed if price is not None and not price.assumption else own
 
     async def close(self) -> None:
         """Close the connections to the server."""

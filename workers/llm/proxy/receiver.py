@@ -3,6 +3,7 @@
 aiohttp is imported when the first one is: only workers with coding agents need it.
 """
 
+import time
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -22,7 +23,9 @@ class HttpReceiver(Receiver):
     def __init__(self, http: "web.Request") -> None:
         self._http = http
         self._response: web.StreamResponse | None = None
-        self._has_ended = False
+        self.has_ended = False
+        self.silent_since = time.monotonic()
+        """When the request came, or the last part of the response."""
 
     @property
     def has_begun(self) -> bool:
@@ -44,6 +47,7 @@ class HttpReceiver(Receiver):
     @override
     async def send(self, content: bytes) -> None:
         assert self._response is not None, "it has begun"
+        self.silent_since = time.monotonic()
         if content and not self.is_gone():
             with suppress(ConnectionError):
                 await self._response.write(content)
@@ -51,7 +55,7 @@ class HttpReceiver(Receiver):
     @override
     async def end(self) -> None:
         assert self._response is not None, "it has begun"
-        self._has_ended = True
+        self.has_ended = True
         if not self.is_gone():
             with suppress(ConnectionError):
                 await self._response.write_eof()
@@ -73,6 +77,6 @@ class HttpReceiver(Receiver):
             from aiohttp import web
 
             return web.Response(status=refused.status, body=refused.body, headers=refused.headers)
-        if not self._has_ended and self._http.transport is not None:
+        if not self.has_ended and self._http.transport is not None:
             self._http.transport.abort()
         return self._response

@@ -17,6 +17,7 @@ from codeconvoy.workers.redact import Redact
 RETRY_AFTER = 10.0
 """Seconds after which an agent asks again, if nobody knows better."""
 _JSON = {"content-type": "application/json"}
+_NO_RETRY = {**_JSON, "x-should-retry": "false"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +50,10 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
     if isinstance(error, CallFailed) and error.status and error.body is not None:
         # Agents know the errors of their API: after some they shorten the conversation.
         body = redact(json.dumps(error.body)).encode()
-        return ErrorAnswer(error.status, body, {**_JSON, **_wait(pause)} if error.retryable else _JSON)
-    status, kind = (529, "overloaded_error") if api == "anthropic" else (503, "server_error")
+        return ErrorAnswer(error.status, body, {**_JSON, **_wait(pause)} if error.retryable else _NO_RETRY)
+    if isinstance(error, CallFailed) and error.failure is Failure.REJECTED:
+        return invalid(api, redact(error.reason))
+    status, kind = 503, "api_error" if api == "anthropic" else "server_error"
     if isinstance(error, Unavailable):
         pause = error.retry_within
     return _refusal(api, status, kind, redact(str(error)), _wait(pause))
@@ -59,6 +62,11 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
 def not_found(api: str, reason: str) -> ErrorAnswer:
     """Return the error for a request that is not forwarded."""
     return _refusal(api, 404, "not_found_error", reason)
+
+
+def invalid(api: str, reason: str) -> ErrorAnswer:
+    """Return the error for a request that must not be repeated. The agent can go on without it."""
+    return _refusal(api, 400, "invalid_request_error", reason)
 
 
 def _wait(seconds: float | None) -> Mapping[str, str]:

@@ -1,0 +1,300 @@
+"""The proxy and a vendor's account: what is held and booked, which errors end a job, and what is waited for.
+
+Expected costs are in millionths of a dollar, summed from the vendors' published prices.
+"""
+
+import asyncio
+import base64
+import threading
+
+import httpx2
+import pytest
+
+from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.workers.llm.provider import Failure
+from codeconvoy.workers.llm.proxy import waits
+from tests.support.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
+from tests.support.llm_shapes import Said, encoded, error_event, events, failed_event, whole
+from tests.support.proxied import KEY, PROXIED, Place, limit_of, run
+
+MODELS = {"messages": "claude-opus-5-5", "responses": "gpt-6-astra", "chat": "gpt-6-astra"}
+PICTURE = "A" * 2_000_000
+PDF = base64.b64encode(b"%PDF /Type /Pages /Type /Page /Type/Page " + bytes(1_500_000)).decode()
+
+
+@pytest.fixture
+def place(redis_url, prefix, tmp_path):
+    server = ModelServer(model=lambda asked: "done", key=KEY)
+    return Place(server, redis_url, prefix, tmp_path, budget=Budget(usd=5), options={})
+
+
+def ask(place, api, *steps, **fields):
+    """Send one request, which the server answers by these steps. Returns response and calls."""
+    found = []
+
+    async def test():
+        async with place.client(api) as client:
+            path = client.path().replace("/m:", "/gemini-3.5-flash:")
+            body = {**client.body(model=MODELS.get(api)), **fields}
+            found.extend((await client.http.post(path, json=body), client.calls))
+
+    place.server.script.extend(steps)
+    run(place, test)
+    return found
+
+
+def booked(place):
+    """Return all that is booked, and the assumed part of it."""
+    ledger = place.log.ledgers["j"]
+    return ledger.total.nano_usd / 1_000, sum(ledger.assumed.values()) / 1_000
+
+
+def stream(api, *documents):
+    return Raw(b"".join(encoded(api, one) for one in documents))
+
+
+PLAIN = {"input_tokens": 1_000, "output_tokens": 100}
+CACHE = {"cached_tokens": 300, "cache_write_tokens": 600}
+ASTRA = 100 * 10 + 300 * 1 + 600 * 12.5 + 100 * 50
+
+
+@pytest.mark.parametrize(
+    ("api", "usage", "cost"),
+    [
+        (
+            "messages",
+            {"cache_read_input_tokens": 500, "cache_creation_input_tokens": 200},
+            6_000 + 100 + 1_000,
+        ),
+        (
+            "messages",
+            {"cache_creation_input_tokens": 200, "cache_creation": {"ephemeral_1h_input_tokens": 150}},
+            6_000 + 50 * 5 + 150 * 8,
+        ),
+        ("messages", {"server_tool_use": {"web_search_requests": 3}}, 6_000 + 30_000),
+        ("messages", {"speed": "fast", "inference_geo": "us"}, 13_200),
+        ("messages", {"iterations": [{"type": kind, **PLAIN} for kind in ("compaction", "message")]}, 12_000),
+        ("responses", {"input_tokens_details": CACHE}, ASTRA),
+        ("chat", {"prompt_tokens": 1_000, "completion_tokens": 100, "prompt_tokens_details": CACHE}, ASTRA),
+    ],
+)
+def test_all_of_a_usage_is_booked_at_its_list_price(place, api, usage, cost):
+    ask(place, api, document({**whole(api, Said("done")), "usage": {**PLAIN, **usage}}))
+    assert booked(place) == (cost, 0)
+
+
+def test_geminis_searches_are_booked(place):
+    reply = whole("gemini", Said("done", usage=(1_000, 0, 100)))
+    reply["candidates"][0]["groundingMetadata"] = {"webSearchQueries": ["a", "b"]}
+    place.has_internet = True
+    ask(place, "gemini", document(reply), tools=[{"googleSearch": {}}])
+    assert booked(place) == (1_500 + 900 + 2 * 14_000, 0)
+
+
+def test_a_roles_prices_hold_for_every_model_of_its_gateway(place):
+    place.options = {"price_in": "1", "price_cached": "0", "price_cache_write": "7", "price_out": "2"}
+    ask(place, "messages")
+    assert booked(place) == (50 + 10 * 7 + 7 * 2, 0)
+
+
+STARTED = 50 * 4 + 40 * 0.2 + 10 * 5
+"""The input that `message_start` reports."""
+OVERLOADED = error_event("messages", {"type": "overloaded_error", "message": "Overloaded"})
+LIMITED = failed_event({"type": "rate_limit_exceeded", "message": "Please try again in 34s."})
+
+
+@pytest.mark.parametrize(
+    ("api", "sent", "error", "expected"),
+    [
+        ("messages", 1, OVERLOADED, (STARTED, 0)),
+        ("messages", 7, OVERLOADED, (STARTED + 100 * 20,) * 2),
+        ("responses", 2, {**LIMITED, "response": {**LIMITED["response"], "usage": None}}, (0, 0)),
+        ("responses", 5, LIMITED, (60 * 10 + 40 + 7 * 50, 0)),
+    ],
+)
+def test_an_error_inside_a_stream_costs_what_was_used(place, api, sent, error, expected):
+    place.options = {"wait_seconds": "0"}
+    _, calls = ask(place, api, stream(api, *events(api, Said("x" * 300))[:sent], error))
+    assert calls.failure is None
+    assert booked(place) == expected
+
+
+@pytest.mark.parametrize(
+    ("api", "error"),
+    [
+        (
+            "messages",
+            status(429, type="rate_limit_error", details={"error_code": "enforced_spend_limit_reached"}),
+        ),
+        ("messages", status(400, message="You have reached your specified workspace API usage limits.")),
+        ("messages", status(400, message="Your credit balance is too low to access the Anthropic API.")),
+        ("responses", status(429, type="insufficient_quota", code="a_new_code")),
+        ("responses", status(429, code="credit_balance_exhausted")),
+        ("responses", status(429, code="organization_spend_limit_exceeded")),
+        ("responses", midway("failed", "project_spend_limit_exceeded")),
+    ],
+)
+def test_an_empty_account_ends_the_agent_after_one_request(place, api, error):
+    _, calls = ask(place, api, error)
+    assert calls.failure.failure is Failure.QUOTA and len(place.server.asked) == 1
+
+
+def test_a_request_is_not_retried_if_the_server_forbids_it(place):
+    got, _ = ask(place, "messages", status(429, {"x-should-retry": "false"}))
+    assert (got.status_code, got.headers["x-should-retry"], len(place.server.asked)) == (429, "false", 1)
+
+
+def test_the_pause_in_an_errors_text_is_kept_and_its_cause_is_reported(place):
+    place.options = {"wait_seconds": "0.3"}
+    slow = failed_event({"type": "slow_down", "message": "Please try again in 6m30s."})
+    got, calls = ask(place, "responses", stream("responses", slow))
+    assert (got.status_code, len(place.server.asked)) == (503, 1)
+    assert "try again in 6m30s" in calls.waiting and place.reported == [calls.waiting]
+
+
+def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
+    monkeypatch.setattr(waits, "SILENT_SECONDS", 0)
+    asked, release = threading.Event(), threading.Event()
+    place.server.model = lambda _: (asked.set(), release.wait(60), "done")[-1]
+
+    async def test():
+        async with place.client("messages") as client:
+            asking = asyncio.create_task(client.ask())
+            await asyncio.to_thread(asked.wait, 60)
+            cause = client.calls.waiting
+            release.set()
+            await asking
+        assert "has sent nothing" in cause and not client.calls.waiting
+
+    run(place, test)
+
+
+def test_a_call_may_take_the_whole_time_of_its_task_but_not_in_silence(place):
+    place.options, place.seconds = {"idle_seconds": "0.5"}, 7_200
+    got, _ = ask(place, "messages", HANG)
+    assert got.status_code == 200 and place.log.facts[0].worst.ms == 7_200_000
+    assert booked(place)[1] > 0, "the silent call is assumed to have cost its worst case"
+
+
+def test_the_tasks_deadline_ends_a_stream(place):
+    place.seconds = 2
+    with pytest.raises(httpx2.RemoteProtocolError):
+        ask(place, "messages", STALL)
+
+
+def user(block):
+    return [{"role": "user", "content": [{"type": "tool_result", "content": [block]}]}]
+
+
+@pytest.mark.parametrize(
+    ("api", "fields"),
+    [
+        (
+            "messages",
+            {"messages": user({"type": "image", "source": {"media_type": "image/png", "data": PICTURE}})},
+        ),
+        ("messages", {"messages": user({"source": {"media_type": "application/pdf", "data": PDF}})}),
+        (
+            "responses",
+            {"input": user({"type": "input_image", "image_url": f"data:image/png;base64,{PICTURE}"})},
+        ),
+        (
+            "gemini",
+            {
+                "contents": [
+                    {"role": "user", "parts": [{"inlineData": {"mimeType": "image/png", "data": PICTURE}}]}
+                ]
+            },
+        ),
+        ("responses", {"tools": [{"type": "tool_search", "execution": "client"}, {"type": "apply_patch"}]}),
+        ("messages", {"tools": [{"type": "bash_20250124"}, {"name": "web_search"}]}),
+    ],
+)
+def test_pictures_and_the_agents_own_tools_hold_little(place, api, fields):
+    assert ask(place, api, **fields)[0].status_code == 200
+    assert place.log.facts[0].worst.tokens < 20_000
+
+
+def test_no_more_input_is_held_than_the_model_takes(place):
+    ask(place, "messages", model="claude-haiku-4-5", system="x" * 900_000)
+    assert place.log.facts[0].worst.tokens == 200_000 + 100
+
+
+@pytest.mark.parametrize(
+    ("api", "fields"),
+    [
+        ("gemini", {"tools": [{"functionDeclarations": []}, {"googleSearch": {}}]}),
+        ("gemini", {"tools": [{"url_context": {}}]}),
+        ("messages", {"tools": [{"type": "web_fetch_20250910"}]}),
+        ("messages", {"mcp_servers": [{"name": "tracker"}]}),
+        ("chat", {"web_search_options": {}}),
+        ("responses", {"input": [{"type": "additional_tools", "tools": [{"type": "web_search"}]}]}),
+    ],
+)
+@pytest.mark.parametrize("has_internet", [False, True])
+def test_a_servers_web_tools_need_the_option_internet(place, api, fields, has_internet):
+    place.has_internet, place.budget = has_internet, Budget()
+    got, calls = ask(place, api, **fields)
+    assert (got.status_code, len(place.server.asked)) == ((200, 1) if has_internet else (400, 0))
+    assert calls.failure is None
+
+
+def test_a_search_that_the_budget_cannot_hold_does_not_end_the_agent(place):
+    place.has_internet = True
+    got, calls = ask(place, "messages", tools=[{"type": "web_search_20250305"}])
+    assert "budget" in got.text and calls.failure is None
+
+
+@pytest.mark.parametrize("api", PROXIED)
+def test_the_roles_output_limit_lowers_the_agents(place, api):
+    place.options, place.budget = {"max_output_tokens": "60"}, Budget()
+    ask(place, api)
+    assert limit_of(place.server.asked[0]) == 60
+
+
+def test_thinking_stays_below_a_lowered_limit(place):
+    place.budget = Budget(usd=0.2)
+    ask(place, "messages", max_tokens=32_000, thinking={"type": "enabled", "budget_tokens": 31_999})
+    [asked] = place.server.asked
+    assert 9_000 < asked.body["thinking"]["budget_tokens"] < limit_of(asked) < 10_000
+
+
+def test_a_reply_that_was_cut_off_gets_more_room_next_time(place):
+    place.budget = Budget(usd=1)
+    place.server.model = lambda asked: Said("half", "truncated", (100, 0, limit_of(asked)))
+
+    async def test():
+        async with place.client("messages") as client:
+            for _ in range(2):
+                await client.ask(model=MODELS["messages"], max_tokens=128_000)
+
+    run(place, test)
+    first, second = map(limit_of, place.server.asked)
+    assert second > 1.9 * first and booked(place)[0] <= 1e6
+
+
+def test_another_worker_knows_the_size_of_a_conversation(place):
+    turns = [{"role": role, "content": "word " * 40_000} for role in ("user", "assistant")]
+    place.server.model = lambda asked: Said("done", usage=(80_000, 0, 10))
+
+    async def test():
+        for task in ("first", "retried"):
+            turns.append({"role": "user", "content": task})
+            async with place.client("messages", task) as client:
+                await client.ask(model=MODELS["messages"], messages=turns)
+
+    run(place, test)
+    assert 80_000 < place.log.facts[2].worst.tokens < 81_000
+
+
+@pytest.mark.parametrize(("api", "second"), [("messages", 200), ("chat", 503)])
+def test_anthropics_rate_counts_neither_cache_reads_nor_the_output_limit(place, api, second):
+    place.options = {"tokens_per_minute": "20000", "wait_seconds": "0"}
+    place.server.model = lambda asked: Said("done", usage=(100_000, 99_900, 10))
+
+    async def test():
+        for task, expected in (("a", 200), ("b", second)):
+            async with place.client(api, task) as client:
+                assert (await client.ask(model=MODELS[api], max_tokens=128_000)).status_code == expected
+
+    run(place, test)

@@ -1,0 +1,51 @@
+"""Finds the tools of a request that the model's server runs itself, outside the agent's sandbox."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+_CLIENT_TOOL = re.compile(
+    r"function|custom|namespace|local_shell|apply_patch|function_?declarations|computer\w*"
+    r"|(bash|text_editor|memory)_\d+",
+    re.IGNORECASE,
+)
+_WEB_TOOL = re.compile(r"web_?(search|fetch)|google_?(search|maps)|url_?context|^mcp", re.IGNORECASE)
+_TOOL_FIELDS = ("web_search_options", "mcp_servers")
+_REFERENCES = ("previous_response_id", "conversation", "prompt", "cachedContent")
+
+
+def may_grow(document: Mapping[str, Any]) -> bool:
+    """Whether the server adds to the input of a request: the results of its own tools, or what it stores."""
+    return any(_server_tools(document)) or any(map(document.get, _REFERENCES))
+
+
+def web_tools(document: Mapping[str, Any]) -> list[str]:
+    """Return the tools with which the server would reach the internet for the agent."""
+    return sorted({name for name in _server_tools(document) if _WEB_TOOL.search(name)})
+
+
+def _server_tools(document: Mapping[str, Any]) -> Iterator[str]:
+    yield from (name for name in _TOOL_FIELDS if document.get(name) not in (None, []))
+    # OpenAI's newer models get their tools in items of the input, and in namespaces.
+    holders = [document, *_objects(document.get("input"))]
+    while holders:
+        for tool in _objects(holders.pop().get("tools")):
+            holders.append(tool)
+            names = tool if "contents" in document and "type" not in tool else [tool.get("type") or "custom"]
+            if not _runs_in_client(tool):
+                yield from (name for name in map(str, names) if not _CLIENT_TOOL.fullmatch(name))
+
+
+def _runs_in_client(tool: Mapping[str, Any]) -> bool:
+    """Whether a tool that can run on either side is set to run in the agent."""
+    match tool:
+        case {"type": "tool_search", "execution": "client"} | {
+            "type": "shell",
+            "environment": {"type": "local"},
+        }:
+            return True
+    return False
+
+
+def _objects(value: object) -> list[dict[str, Any]]:
+    return [one for one in (value if isinstance(value, list) else [value]) if isinstance(one, dict)]

@@ -15,7 +15,7 @@ ORDINARY = (sys.executable, "-m", "tests.support.ordinary_user")
 def test_the_sandbox_holds_for_an_ordinary_user_too(tmp_path: Path) -> None:
     if os.geteuid() != 0:
         return  # every other test of the suite shows it
-    names = ("test_attacks.py", "test_agents.py", "test_preparation.py")
+    names = ("test_attacks.py", "test_agents.py", "test_preparation.py", "test_toolchains.py")
     suites = [str(Path(__file__).with_name(name)) for name in names]
     again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *suites]
     done = subprocess.run(
@@ -44,3 +44,11 @@ def test_the_git_configuration_may_be_unreadable() -> None:
         done = subprocess.run([*argv, str(job), "--dry-run"], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert "a.py" in done.stdout
+
+
+def test_a_root_worker_needs_no_capabilities() -> None:
+    without = ["setpriv", "--bounding-set=-all,+setfcap"] if os.geteuid() == 0 else []
+    suites = [str(Path(__file__).with_name(name)) for name in ("test_preparation.py", "test_toolchains.py")]
+    again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-k", "its_own or hosts_proc", *suites]
+    done = subprocess.run([*without, *again], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -8,6 +8,7 @@ import contextlib
 import os
 import re
 import ssl
+import warnings
 from collections.abc import Iterator
 from functools import cached_property
 from pathlib import Path
@@ -59,7 +60,8 @@ class Certificates:
 
         entries = []
         for number, text in enumerate((*self._trusted, *self._own)):
-            with contextlib.suppress(ValueError):  # some old authorities break today's rules of X.509
+            # Some old authorities break today's rules of X.509.
+            with contextlib.suppress(ValueError), warnings.catch_warnings(action="ignore"):
                 entries.append(pkcs12.PKCS12Certificate(x509.load_pem_x509_certificate(text), b"%d" % number))
         return pkcs12.serialize_java_truststore(entries, BestAvailableEncryption(JAVA_PASSWORD.encode()))
 

@@ -1,0 +1,223 @@
+"""`prepare` downloads from the user's mirrors, and their logins stay with the worker."""
+
+import contextlib
+import io
+import json
+import select
+import shutil
+import socket
+import ssl
+import sys
+import threading
+import zipfile
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+import trustme
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.toolchains.mirrors import Mirror, Origin, WebAccess, basic_login
+from codeconvoy.workers.toolchains.toolchains import find_toolchains
+from tests.support.preparing import Project, plant
+
+PASSWORD = "canary-4711"
+LOGIN = basic_login("me", PASSWORD)
+WHEEL = "dep-1-py3-none-any.whl"
+GET = f"{sys.executable} -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode())'"
+POM = "<project><modelVersion>4.0.0</modelVersion>{}<packaging>pom</packaging></project>"
+PARENT = "<groupId>g</groupId><artifactId>parent</artifactId><version>1</version>"
+
+
+def wheel():
+    content = io.BytesIO()
+    with zipfile.ZipFile(content, "w") as archive:
+        archive.writestr("dep.py", "print('installed')")
+        archive.writestr("dep-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: dep\nVersion: 1\n")
+        archive.writestr("dep-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n")
+        archive.writestr("dep-1.dist-info/RECORD", "")
+    return content.getvalue()
+
+
+PAGES = {
+    "/repo/simple/dep/": f'<a href="../../packages/{WHEEL}">{WHEEL}</a>'.encode(),
+    f"/repo/packages/{WHEEL}": wheel(),
+    "/repo/dep": json.dumps(
+        {"name": "dep", "dist-tags": {"latest": "1.2.3"}, "versions": {"1.2.3": {"version": "1.2.3"}}}
+    ).encode(),
+    "/repo/g/parent/1/parent-1.pom": POM.format(PARENT).encode(),
+}
+
+
+class Repository(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.server.requests.append(self.headers)
+        page = PAGES.get(self.path.removeprefix("http://mirror.test"), b"")
+        self.send_response(401 if self.headers["Authorization"] != LOGIN else 200 if page else 404)
+        self.send_header("Content-Type", "text/html")
+        self.send_header("Content-Length", str(len(page)))
+        self.end_headers()
+        self.wfile.write(page)
+
+    def do_CONNECT(self):
+        """Act as a company's proxy, for which every name leads to the mirror."""
+        self.server.requests.append(self.headers)
+        with socket.create_connection(self.server.mirror) as mirror, contextlib.suppress(OSError):
+            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            other = {mirror: self.connection, self.connection: mirror}
+            while data := (ready := select.select(list(other), [], [])[0][0]).recv(65536):
+                other[ready].sendall(data)
+
+
+@contextlib.contextmanager
+def serving(authority=None, host="127.0.0.1"):
+    with ThreadingHTTPServer((host, 0), Repository) as server:
+        server.requests, server.url = [], f"{'https' if authority else 'http'}://{host}:{server.server_port}"
+        if authority:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            authority.issue_cert(host, "mirror.test").configure_cert(context)
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+@pytest.fixture
+def project(tmp_path):
+    return Project(
+        tmp_path, {"pom.xml": POM.format(f"<parent>{PARENT}</parent><artifactId>a</artifactId>").encode()}
+    )
+
+
+@pytest.fixture
+def authority(project):
+    made = trustme.CA()
+    made.cert_pem.write_to_path(project.home / "company.pem")
+    return made
+
+
+@pytest.fixture
+def proxy(authority):
+    with serving(authority) as mirror, serving() as server:
+        server.mirror = mirror.server_address
+        yield server
+
+
+def use_proxy(project, proxy, *programs, **variables):
+    folders = [Path(shutil.which(name)).parent for name in programs]
+    url = proxy.url.replace("//", "//proxy:word@")
+    project.use(*folders, ALL_PROXY=url, SSL_CERT_FILE=f"{project.home}/company.pem", **variables)
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2"])  # reached by a port of its own, and by the proxy
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_pip_installs_from_a_private_mirror(project, authority, host, has_tls):
+    with serving(authority if has_tls else None, host) as mirror:
+        url = mirror.url.replace("//", f"//me:{PASSWORD}@")
+        plant(project.home, {".pip/pip.conf": f"[global]\nindex-url={url}/repo/simple\ncert=~/company.pem"})
+        project.use(PIP_DISABLE_PIP_VERSION_CHECK="1")
+        install = f"{sys.executable} -m pip install --retries 0 --target ~/deps dep && env > ~/env"
+        assert (
+            project.check(f"{sys.executable} ~/deps/dep.py; ! grep -r {PASSWORD} ~", install) == "installed"
+        )
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_the_workers_proxy_is_used_with_its_login(project, proxy, scheme):
+    use_proxy(project, proxy, settings={"mirrors": [f"{scheme}://me:{PASSWORD}@mirror.test/repo"]})
+    assert "1.2.3" in project.check("cat page", f"{GET} {scheme}://mirror.test/repo/dep > page")
+    assert [one["Proxy-Authorization"] for one in proxy.requests] == [basic_login("proxy", "word")]
+
+
+def test_npm_reaches_a_mirror_with_a_login(project, proxy):
+    npmrc = "registry=https://mirror.test/repo/\n//mirror.test/:_auth=${AUTH}\nupdate-notifier=false"
+    plant(project.home, {".npmrc": npmrc})
+    use_proxy(project, proxy, "npm", AUTH=LOGIN.split()[1])
+    assert project.check("cat version", "npm view dep version --fetch-retries 0 > version") == "1.2.3"
+
+
+def test_maven_reaches_a_mirror_with_a_login(project, proxy):
+    settings = """<settings xmlns="http://maven.apache.org/SETTINGS/1.0.0">
+        <mirrors><mirror><id>m</id><mirrorOf>*</mirrorOf><url>https://mirror.test/repo</url></mirror></mirrors>
+        <servers><server><id>m</id><username>me</username><password>${env.WORD}</password></server></servers>
+        </settings>"""
+    plant(project.home, {".m2/settings.xml": settings})
+    use_proxy(project, proxy, "mvn", "java", WORD=PASSWORD)
+    assert "BUILD SUCCESS" in project.check(f"mvn -B validate && ! grep -r {PASSWORD} ~", "mvn -B validate")
+
+
+def test_a_mirror_with_an_unknown_certificate_gets_no_login(project, authority):
+    with serving(authority) as mirror:
+        project.use(PIP_INDEX_URL=mirror.url.replace("//", f"//me:{PASSWORD}@"))
+        with pytest.raises(AgentError, match=r"CERTIFICATE_VERIFY_FAILED.*SSL_CERT_FILE"):
+            project.prepare(f"{GET} {mirror.url}/repo/dep")
+        assert mirror.requests == []
+
+
+def test_only_prepare_reaches_a_mirror_and_only_the_workers(project):
+    with serving(host="127.0.0.2") as mirror, serving(host="127.0.0.2") as other:
+        project.world.edit({".npmrc": f"registry={other.url}".encode()})
+        project.use(PIP_INDEX_URL=mirror.url)
+        with pytest.raises(AgentError, match=f"{other.server_port}.*CONVOY_SANDBOX_MIRRORS"):
+            project.prepare(f"{GET} {other.url}")
+        assert "Connection refused" in project.check(f"! {GET} {mirror.url}")
+        assert mirror.requests == other.requests == []
+
+
+@pytest.mark.parametrize(
+    ("method", "server", "target", "expected"),
+    [
+        ("GET", "https://m.test", "/repo/@scope%2fname?x=1", LOGIN),
+        ("PUT", "https://m.test", "/repo/dep", ""),
+        ("GET", "http://m.test:443", "/repo/dep", ""),
+        ("GET", "https://m.test", "/repository", ""),
+        *(
+            ("GET", "https://m.test", f"/repo/{up}/api/key", "")
+            for up in ("..", "%2e%2e", "%252e%252e", "..;")
+        ),
+    ],
+)
+def test_a_login_is_added_to_downloads_only(method, server, target, expected):
+    web = WebAccess((Mirror.of("https://m.test/repo/simple/", LOGIN),))
+    assert web.authorization_for(method, Origin.of(server), target) == expected
+
+
+@pytest.mark.parametrize(
+    ("files", "variables"),
+    [
+        (
+            {
+                ".config/go/env": "GOPROXY=https://m.test/r,direct",
+                ".netrc": f"machine m.test login me password {PASSWORD}",
+            },
+            {},
+        ),
+        (
+            {},
+            {
+                "UV_INDEX": "our-own=https://m.test/r/simple",
+                "UV_INDEX_OUR_OWN_USERNAME": "me",
+                "UV_INDEX_OUR_OWN_PASSWORD": PASSWORD,
+            },
+        ),
+        (
+            {
+                ".cargo/config.toml": '[registries.own]\nindex = "sparse+https://m.test/r/index/"',
+                ".cargo/credentials.toml": f'[registries.own]\ntoken = "{LOGIN}"',
+            },
+            {},
+        ),
+    ],
+)
+def test_logins_are_found_where_each_tool_keeps_them(tmp_path, files, variables):
+    plant(tmp_path, files)
+    web = find_toolchains({"HOME": str(tmp_path), **variables}).web
+    assert Mirror(Origin("https", "m.test", 443), "/r/", LOGIN) in web.mirrors
+
+
+def test_malformed_settings_are_reported_without_their_text(tmp_path):
+    plant(tmp_path, {".pip/pip.conf": PASSWORD})
+    [problem] = find_toolchains({"HOME": str(tmp_path)}).problems
+    assert "pip.conf" in problem and PASSWORD not in problem

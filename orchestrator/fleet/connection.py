@@ -233,6 +233,7 @@ async def connect(
         roles=roles,
         credentials=credentials_of(settings, roles, environment),
         cache=settings.cache,
+        identity=settings.identity,
         unsandboxed=settings.unsandboxed,
         own_machine=settings.own_machine,
         sandbox=settings.sandbox,

@@ -15,6 +15,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Bus, Reader
 from codeconvoy.workers.bus.tracing import OFF, Tracing
+from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.projection.change_feed import ChangeFeed
@@ -68,6 +69,8 @@ class Fleet:
     own_machine: bool = False
     """Workers follow their user's personal settings."""
     sandbox: SandboxSettings = field(default_factory=SandboxSettings)
+    identity: IdentitySettings = field(default_factory=IdentitySettings)
+    """In whose name git workers commit and sign."""
 
     def store(self, name: str) -> RedisStore:
         """Where the fold engine of this name keeps its states."""

@@ -17,6 +17,7 @@ from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
+from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.sandbox.limits import PREPARED_MEGABYTES
 from codeconvoy.workers.toolchains.mirrors import Origin
@@ -144,6 +145,14 @@ class Settings(BaseSettings):
     """The size limit of all stored results of `prepare`. The least recently used are removed first."""
     own_machine: bool = False
     """The worker runs on its user's own machine, and follows that user's personal settings."""
+    git_name: str = ""
+    """The name of author and committer of published commits. It needs an address."""
+    git_email: Annotated[str, Field(pattern=r"\A([^\s<>@]+@[^\s<>@]+)?\z")] = ""
+    """The address of author and committer."""
+    git_signing_key: str = ""
+    """The key that signs published commits, as git's `user.signingKey`."""
+    git_signing_format: Literal["", "openpgp", "ssh", "x509"] = ""
+    """The kind of that key, as git's `gpg.format`."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     otel_endpoint: Annotated[str, Field(pattern=r"\A(https?://\S+)?\z", repr=False)] = ""
     """URL of an OpenTelemetry collector that takes OTLP over HTTP; empty: no spans are told."""
@@ -161,6 +170,13 @@ class Settings(BaseSettings):
     google_gemini_base_url: str = Field("", validation_alias=_vendor("GOOGLE_GEMINI_BASE_URL"))
     gemini_api_key: SecretStr | None = Field(None, validation_alias=_vendor("GEMINI_API_KEY"))
     """For Gemini CLI."""
+
+    @property
+    def identity(self) -> IdentitySettings:
+        """In whose name git workers commit and sign."""
+        return IdentitySettings(
+            self.git_name, self.git_email, self.git_signing_key, self.git_signing_format, self.own_machine
+        )
 
     @property
     def sandbox(self) -> SandboxSettings:

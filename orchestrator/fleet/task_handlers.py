@@ -27,7 +27,7 @@ from codeconvoy.workers.tasks.task_handler import TaskHandler
 def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
     """The handler of a service role. Call it in a running event loop."""
     if role == GIT_ROLE:
-        access = WorkspaceAccess(parts.workspaces, parts.writer, parts.cache, parts.tracing)
+        access = WorkspaceAccess(parts.workspaces, parts.writer, parts.cache, parts.tracing, parts.identity)
         return parts.handler(GitTasks(access))
     if role == MERGE_ROLE:
         return parts.handler(MergeTasks(parts.files, parts.records))

@@ -17,6 +17,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Producer, Reader
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.projection.projector import RESULTS
 from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
@@ -59,6 +60,8 @@ class WorkerParts:
     """Hosts of the fleet's broker and Redis: agents never reach them."""
     waiters: ChangeWaiters = field(default_factory=ChangeWaiters)
     """The process's own, if it listens to the change feed."""
+    identity: IdentitySettings = field(default_factory=IdentitySettings)
+    """In whose name git workers commit and sign."""
 
     @classmethod
     def of(cls, fleet: Fleet, agent_id: str, waiters: ChangeWaiters | None = None) -> Self:
@@ -80,6 +83,7 @@ class WorkerParts:
             cache=fleet.cache,
             now=fleet.now,
             redact=fleet.redact,
+            identity=fleet.identity,
             tracing=fleet.tracing,
             unsandboxed=fleet.unsandboxed,
             own_machine=fleet.own_machine,

@@ -14,7 +14,7 @@ import msgspec
 from codeconvoy.orchestrator.jobs.job_yaml import MAX_BYTES, did_you_mean, parse
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, TaskKind, TaskSpec
+from codeconvoy.schemas.job_spec import MAX_PARALLEL, Budget, JobSpec, Pipeline, TaskKind, TaskSpec
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
@@ -142,6 +142,11 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         partial(compile_globs, spec.files, "files"),
         partial(compile_globs, spec.exclude, "exclude"),
         *(partial(compile_glob, o.glob, f"overrides[{i}].glob") for i, o in enumerate(spec.overrides)),
+        *(
+            (partial(_check_spelling, spec.directory, "directory", spec.directory.rstrip("/")),)
+            if spec.directory
+            else ()
+        ),
         partial(_check_spelling, spec.test_directory, "test_directory", spec.test_directory.rstrip("/")),
     )
     for text in texts:
@@ -331,6 +336,7 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
         ("budget.usd", spec.budget.usd, 0, MAX_NUMBER),
         ("budget.tokens", spec.budget.tokens, 0, 2**53),
         ("budget.seconds", spec.budget.seconds, 0, MAX_SECONDS),
+        ("parallel", spec.parallel, 0, MAX_PARALLEL),
         ("priority", spec.priority, -1000, 1000),
     )
     for field, value, least, most in limits:

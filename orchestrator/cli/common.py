@@ -6,7 +6,8 @@ Results go to stdout, everything else to stderr, so that `-o json` can be piped 
 import asyncio
 import os
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from enum import StrEnum
 from typing import Annotated, Any, TypeVar
 
@@ -20,7 +21,10 @@ from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.local.leases import has_history, lease
+from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_state import SERVICE_ROLES
 
 T = TypeVar("T")
 
@@ -57,6 +61,11 @@ def stdout() -> Console:
 def stderr() -> Console:
     """The console of everything else."""
     return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
+
+
+def print_note(text: str) -> None:
+    """Print to stderr what a command is doing or waiting for."""
+    stderr().print(plain(text))
 
 
 def print_table(names: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
@@ -110,12 +119,26 @@ def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:
     return check
 
 
-def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False) -> T:
+@contextmanager
+def stored_fleet(*, writes: bool = False) -> Iterator[None]:
+    """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
+
+    Args:
+        writes: the command needs its records to be decided and published, not only the projection.
+    """
+    settings = load_settings()
+    components = (*FOLDS, *SERVICE_ROLES) if writes else ("projector",)
+    with lease(settings, components, print_note) if has_history(settings) else nullcontext():
+        yield
+
+
+def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False, writes: bool = False) -> T:
     """Connect as the settings say, do the work, close.
 
     Args:
         work: what to do.
-        prepares: it sees to the topics itself, as whoever writes a job does.
+        prepares: the caller provides fleet and topics itself, as one that submits a job does.
+        writes: as for `stored_fleet`.
 
     Raises:
         ConvoyError: whatever the work raises, BadInput where the topics have another partition count than
@@ -131,7 +154,8 @@ def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False)
             found.append(await work(fleet))
 
     try:
-        asyncio.run(run())
+        with nullcontext() if prepares else stored_fleet(writes=writes):
+            asyncio.run(run())
     except RedisError as error:
         raise redis_unavailable(error) from error
     return found[0]

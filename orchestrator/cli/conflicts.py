@@ -234,7 +234,7 @@ def _with_conflict(wanted: str, work: Callable[[Fleet, WorkerParts, Opened], Awa
         parts = WorkerParts.of(fleet, f"client/{user_name()}")
         return await work(fleet, parts, await open_up(reader_of(fleet), parts, chosen))
 
-    return with_fleet(run)
+    return with_fleet(run, writes=True)
 
 
 def _file_choice(opened: Opened, file: Path) -> Choice:

@@ -4,13 +4,11 @@ import asyncio
 import os
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Annotated
 
 import typer
-from redis.exceptions import RedisError
 from rich.console import Console
 from rich.live import Live
 
@@ -28,14 +26,16 @@ from codeconvoy.orchestrator.cli.common import (
     stdout,
     with_fleet,
 )
+from codeconvoy.orchestrator.cli.interrupts import attend, interruptible
 from codeconvoy.orchestrator.cli.job_view import Look
-from codeconvoy.orchestrator.cli.own_fleet import Interrupted, check_shared, has_fleet, running_fleet
+from codeconvoy.orchestrator.cli.own_fleet import check_standing, running_fleet
 from codeconvoy.orchestrator.fleet.connection import check_partitions, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.jobs.job_file import load, roles_asked, spec_of_goals
 from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, short_goal
 from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name
+from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
@@ -85,7 +85,10 @@ def run(
     """Run a job, and watch it to its end.
 
     With --agent, each goal gets a coding agent of its own. All work on the repository of this directory at
-    the same time, and the result is one branch. If no fleet is running, one is started for this job.
+    the same time, and the result is one branch.
+
+    Without `convoy up`, a fleet is started, and stops after its last job. Ctrl-C then publishes what has
+    landed, and `convoy retry` continues.
 
     The exit code is 0 if the job succeeded, else 1.
 
@@ -112,22 +115,33 @@ def run(
 
 def run_spec(spec: JobSpec, output: Output) -> None:
     """Submit a job and watch it, on a fleet of its own if none is running. Exit with 1 unless it succeeds."""
-    settings = load_settings()
-    check_shared(settings)
-    looked = _preview(spec, runs_here=not has_fleet(settings))
+    is_starting = not has_standing_fleet(load_settings())
+    looked = _preview(spec, runs_here=is_starting)
 
-    async def work(fleet: Fleet, then: Interrupted) -> JobState:
-        is_starting = then is not Interrupted.GOES_ON
-        if is_starting:
-            await report_continued(fleet)
+    async def begin(fleet: Fleet) -> str:
         job_id = await _submit(fleet, looked, is_starting=is_starting)
         if output is Output.TEXT:
             _show_submitted(stderr(), looked, job_id)
-        with interruptible(job_id, then):
-            return await _watch(fleet, job_id, output)
+        return job_id
 
-    with running_fleet(settings, roles_asked(looked.spec)) as then:
-        ended = with_fleet(lambda fleet: work(fleet, then), prepares=True)
+    _run_to_end(looked.spec, begin, output)
+
+
+def resume(job_id: str, spec: JobSpec, output: Output) -> None:
+    """Watch a job that has not ended, on a fleet that has its roles. Exit with 1 unless it succeeds."""
+
+    async def begin(fleet: Fleet) -> str:
+        return job_id
+
+    _run_to_end(spec, begin, output)
+
+
+def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output) -> None:
+    async def work(fleet: Fleet) -> JobState:
+        return await attend(fleet, begin(fleet), lambda job_id: _watch(fleet, job_id, output), then)
+
+    with running_fleet(load_settings(), roles_asked(spec)) as then:
+        ended = with_fleet(work, prepares=True)
     _exit_with(ended)
 
 
@@ -161,7 +175,7 @@ def submit_job(
     if dry_run:
         _show_preview(looked, output)
         return
-    check_shared(load_settings())
+    check_standing(load_settings())
     job_id = with_fleet(lambda fleet: _submit(fleet, looked), prepares=True)
     if output is Output.JSON:
         print_json({"job_id": job_id, "workspace": looked.spec.workspace, "tasks": len(looked.tasks)})
@@ -180,9 +194,13 @@ def watch(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
     convoy watch 5f0c -o json | jq .status
     ```
     """
+    was_down = not has_fleet(load_settings())
 
     async def work(fleet: Fleet) -> JobState:
         projection = fleet.jobs()
+        if was_down and not (found := await find_job(projection, job)).ended:
+            reason = f"none is working on job {found.job_id}"
+            raise Unavailable("fleet", reason, f"Continue it: convoy retry {found.job_id}")
         # One that was submitted a moment ago may not have reached the projection.
         whole = job if job is not None and len(job) == ID_LENGTH else ""
         job_id = whole or (await find_job(projection, job)).job_id
@@ -245,7 +263,7 @@ def cancel_job(
         await cancel(fleet, found.job_id, user_name(), reason)
         return found if no_wait else await _watch(fleet, found.job_id, output)
 
-    ended = with_fleet(work)
+    ended = with_fleet(work, writes=True)
     if ended.ended and ended.status is not JobStatus.CANCELLED:
         stderr().print(f"The job had ended already: {ended.status}")
         raise typer.Exit(1)
@@ -372,28 +390,6 @@ def _show_some(console: Console, lines: list[str]) -> None:
 def _exit_with(job: JobState) -> None:
     if job.status is not JobStatus.SUCCEEDED:
         raise typer.Exit(1)
-
-
-async def report_continued(fleet: Fleet) -> None:
-    """Print the interrupted jobs that a new fleet continues beside its own: they cost money."""
-    for job in await fleet.jobs().jobs():
-        if not job.ended:
-            stderr().print(
-                f"Job {job.job_id}, which was interrupted, goes on. To cancel it: convoy cancel {job.job_id}"
-            )
-
-
-@contextmanager
-def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Iterator[None]:
-    """Print what becomes of the job if its watch is interrupted: it may go on, and cost money."""
-    try:
-        yield
-    except asyncio.CancelledError:
-        stderr().print(then.format(job=job_id))
-        raise
-    except RedisError:
-        stderr().print(Interrupted.NO_FLEET.format(job=job_id))
-        raise
 
 
 async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:

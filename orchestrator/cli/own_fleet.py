@@ -1,133 +1,94 @@
-"""Starts a fleet for one command, if none runs yet."""
+"""Provides a fleet for a job: the standing one, or one on demand with the job's roles."""
 
-import re
-import signal
-import subprocess
-import sys
-import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+import asyncio
+import os
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from enum import StrEnum
-from pathlib import Path
 
-from codeconvoy.orchestrator.cli.common import stderr
-from codeconvoy.orchestrator.fleet.connection import find_connection
-from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.cli.common import print_note, with_fleet
+from codeconvoy.orchestrator.fleet.connection import credentials_of, find_connection, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.processes.stop_signals import terminating
+from codeconvoy.orchestrator.jobs.job_file import roles_asked
+from codeconvoy.orchestrator.local.leases import has_history, has_standing_fleet, is_on_demand, lease
+from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job_state import SERVICE_ROLES, JobState
 
-START_SECONDS = 300.0
-"""For the first start, which fetches a broker."""
-END_SECONDS = 60.0
-_PAUSE = 0.2
-_LOCK = "own-fleet.lock"
-"""In the fleet's directory. Locked by the command that has started the fleet for itself."""
+MOCK_WARNING = (
+    "Warning: this job runs on a mock broker, which forgets everything when it stops. "
+    "Only the branch will remain: `convoy why` and `convoy retry` will not work afterwards."
+)
 
 
 class Interrupted(StrEnum):
     """What becomes of a job if the command that watches it is interrupted, as a message."""
 
     GOES_ON = "Job {job} is still running. Watch it: convoy watch {job}\nCancel it: convoy cancel {job}"
-    WAITS = (
-        "Job {job} stops with its fleet. The next fleet here continues it: convoy up\n"
-        "Cancel it there: convoy cancel {job}"
+    IS_KEPT = "Interrupted. Drafts are kept, and nothing more is spent until you run: convoy retry {job}"
+    UNFINISHED = (
+        "Job {job} may not have published its work. Publish it: convoy cancel {job}\n"
+        "Or continue it: convoy retry {job}"
     )
     NO_FLEET = (
         "The fleet has stopped or can't be reached. Watch job {job} again when it runs: convoy watch {job}"
     )
-    IS_LOST = "Job {job} ends with its fleet, since a mock broker keeps nothing"
+    IS_LOST = "Job {job} ends with its fleet, and can't be continued, since a mock broker keeps nothing"
 
 
 @contextmanager
 def running_fleet(settings: Settings, roles: Sequence[str]) -> Iterator[Interrupted]:
-    """Use the fleet that the settings name, or that runs in this directory. If there is none, start one with
-    these roles, and end it afterwards. Gives what an interrupted job comes to.
+    """Use the standing fleet, or else start or join a fleet on demand. Yields the fate of an interrupted job.
 
     Raises:
-        Unavailable: it does not start, or it is another command's own.
+        BadInput: a role can't run on this machine.
+        Unavailable: the fleet does not start.
     """
-    check_shared(settings)
-    if has_fleet(settings):
+    if has_standing_fleet(settings):
         yield Interrupted.GOES_ON
         return
-    stderr().print("No fleet is running here. Starting one for this job…")
-    log = settings.data / "logs" / "own-fleet.log"
-    log.parent.mkdir(parents=True, exist_ok=True)
-    argv = (
-        sys.executable,
-        "-m",
-        "codeconvoy.orchestrator",
-        "up",
-        "--no-view",
-        "--supervised",
-        "--roles",
-        ",".join(roles),
-    )
-    with terminating(), (settings.data / _LOCK).open("wb") as own:
-        if not lock(own):
-            raise _not_shared(settings)
-        with log.open("wb") as output:
-            fleet = subprocess.Popen(
-                argv,
-                stdin=subprocess.PIPE,
-                stdout=output,
-                stderr=output,
-                start_new_session=True,
-                pass_fds=(own.fileno(),),  # locked as long as it runs: it may drain when this command is gone
+    _check_roles(settings, roles)
+    with ExitStack() as leases:
+        # Unfinished jobs are reported before a worker could spend money on them.
+        may_have_jobs = has_history(settings) or settings.kafka
+        if may_have_jobs and (grant := leases.enter_context(lease(settings, tuple(FOLDS), print_note))):
+            jobs = with_fleet(lambda fleet: fleet.jobs().jobs())
+            for line in resumed_jobs(jobs, set(roles) - grant.running):
+                print_note(line)
+        if leases.enter_context(lease(settings, (*FOLDS, *SERVICE_ROLES, *roles), print_note)) is None:
+            yield Interrupted.GOES_ON
+        elif find_connection(settings).embedded:
+            print_note(MOCK_WARNING)
+            yield Interrupted.IS_LOST
+        else:
+            yield Interrupted.IS_KEPT
+
+
+def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:
+    """A message for each unfinished job that workers of the `starting` roles will resume."""
+    for job in jobs:
+        is_open = not job.ended and job.ends_as is None
+        if is_open and job.spec is not None and any(role in starting for role in roles_asked(job.spec)):
+            yield (
+                f"Job {job.job_id} was interrupted. It resumes while this fleet runs, and may cost money.\n"
+                f"Cancel it: convoy cancel {job.job_id}"
             )
-        try:
-            _wait(settings, fleet, log)
-            yield Interrupted.IS_LOST if find_connection(settings).embedded else Interrupted.WAITS
-        finally:
-            fleet.send_signal(signal.SIGTERM)
-            try:
-                fleet.wait(END_SECONDS)
-            except subprocess.TimeoutExpired:
-                fleet.kill()
 
 
-def check_shared(settings: Settings) -> None:
-    """See that a fleet in this directory is there for all jobs. One that a command has started for itself has
-    the workers of one job, and ends with it.
+def check_standing(settings: Settings) -> None:
+    """Check that the fleet would stay up for a job that no command watches.
 
     Raises:
-        Unavailable: it is another command's own.
+        Unavailable: it is a fleet on demand.
     """
-    is_elsewhere = settings.kafka and settings.redis
-    if not is_elsewhere and is_locked(settings.data / _LOCK):
-        raise _not_shared(settings)
+    if is_on_demand(settings):
+        reason = f"the one in {settings.data} was started for another job, and ends with it"
+        raise Unavailable("fleet", reason, "Use `convoy run`, which keeps it running for your job, too")
 
 
-def _not_shared(settings: Settings) -> Unavailable:
-    reason = f"the one in {settings.data} was started for another job, and ends with it"
-    return Unavailable("fleet", reason, "Wait until then. For several jobs at once, start `convoy up` first")
+def _check_roles(settings: Settings, roles: Sequence[str]) -> None:
+    from codeconvoy.orchestrator.local.local_fleet import choose_roles  # imports all agents
 
-
-def has_fleet(settings: Settings) -> bool:
-    """Whether the settings name a fleet, or one runs in this directory."""
-    try:
-        find_connection(settings)
-    except Unavailable:
-        return False
-    return True
-
-
-def _wait(settings: Settings, fleet: "subprocess.Popen[bytes]", log: Path) -> None:
-    """Wait until the fleet's broker and Redis are there: its processes take what is sent meanwhile."""
-    deadline = time.monotonic() + START_SECONDS
-    while not has_fleet(settings):
-        if fleet.poll() is not None:
-            raise Unavailable("fleet", *_why_it_ended(log))
-        if time.monotonic() > deadline:
-            raise Unavailable("fleet", f"it has not started after {START_SECONDS:.0f} s", f"See {log}")
-        time.sleep(_PAUSE)
-
-
-def _why_it_ended(log: Path) -> tuple[str, str]:
-    """Reason and remedy, as `convoy up` has printed them, else its last line."""
-    said = log.read_text(errors="replace")
-    errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", said, re.MULTILINE)
-    if errors:
-        return errors[-1]
-    return (said.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"
+    if roles:
+        known = roles_of(settings)
+        asyncio.run(choose_roles(known, credentials_of(settings, known, os.environ), ",".join(roles)))

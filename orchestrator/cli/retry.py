@@ -5,12 +5,9 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.cli.common import Output, OutputOption, Panel, stderr, with_fleet
-from codeconvoy.orchestrator.cli.jobs import find_job, follow, given_job, run_spec, watch
-from codeconvoy.orchestrator.cli.own_fleet import running_fleet
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, Panel, stderr, stored_fleet, with_fleet
+from codeconvoy.orchestrator.cli.jobs import find_job, follow, given_job, resume, run_spec, watch
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.jobs.retry import latest_retry, plan_retry
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import JobStatus
@@ -40,6 +37,11 @@ def retry_job(
     convoy retry 5f0c --budget 10
     ```
     """
+    with stored_fleet(writes=True):
+        _retry(job, budget, output)
+
+
+def _retry(job: str, budget: float | None, output: Output) -> None:
     found, spec = with_fleet(partial(_plan, wanted=job, budget=budget))
     if spec is not None:
         limit = f", with a new budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
@@ -49,8 +51,7 @@ def retry_job(
         stderr().print(f"Job {found.job_id} has succeeded: nothing is left to do")
         watch(found.job_id, output)
     else:
-        with running_fleet(load_settings(), roles_asked(found.spec)):
-            watch(found.job_id, output)
+        resume(found.job_id, found.spec, output)
 
 
 async def _plan(fleet: Fleet, wanted: str, budget: float | None) -> tuple[JobState, JobSpec | None]:

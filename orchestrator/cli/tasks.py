@@ -163,7 +163,7 @@ def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None
         _, state = await find_task(fleet.jobs(), task)
         return await rescue(fleet, state)
 
-    done = with_fleet(work)
+    done = with_fleet(work, writes=True)
     answer, has_landed = done.answer, done.answer.kind is AnswerKind.LANDED
     if output is Output.JSON:
         values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}

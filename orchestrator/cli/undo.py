@@ -38,7 +38,7 @@ def undo_job(
     async def work(fleet: Fleet) -> Undone:
         return await undo(fleet, await find_job(fleet.jobs(), job), tuple(files or ()))
 
-    done = with_fleet(work)
+    done = with_fleet(work, writes=True)
     if output is Output.JSON:
         print_json({"change": done.change, "summary": done.summary, "published": done.published})
         return

@@ -3,6 +3,8 @@
 import asyncio
 import os
 import signal
+import socket
+import sys
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, nullcontext
 from enum import StrEnum
@@ -16,28 +18,33 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from codeconvoy.orchestrator.cli.common import Panel, plain, stdout
+from codeconvoy.orchestrator.cli.common import Panel, plain, print_note, stdout
+from codeconvoy.orchestrator.cli.own_fleet import resumed_jobs
 from codeconvoy.orchestrator.cli.processes import SupervisedOption, call_at_end_of_input
 from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, connect, credentials_of, roles_of
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data, load_settings
 from codeconvoy.orchestrator.local.local_fleet import (
     bring_up,
     child_environment,
     choose_roles,
     fleet_services,
+    is_projected,
     only_here,
     settings_at,
     wait_for_leaders,
 )
+from codeconvoy.orchestrator.local.on_demand import OnDemandFleet
 from codeconvoy.orchestrator.local.service_choice import Force
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.operations.findings import Grade
 from codeconvoy.orchestrator.operations.redis_health import look_at_redis
 from codeconvoy.orchestrator.processes.probe import Figures
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 
 MAX_WORKERS = 64
+_POLL_SECONDS = 0.2
 STYLES = {State.RUNNING: "green", State.STARTING: "cyan", State.DRAINING: "cyan", State.STOPPED: "dim"}
 """All others are red."""
 
@@ -77,6 +84,7 @@ def up(
     ] = False,
     no_view: Annotated[bool, typer.Option("--no-view", help="Print lines instead of a live view.")] = False,
     supervised: SupervisedOption = False,
+    on_demand: Annotated[bool, typer.Option("--on-demand", hidden=True)] = False,
 ) -> None:
     """Start a fleet on this machine, until you press Ctrl-C.
 
@@ -89,6 +97,8 @@ def up(
     ```
     """
     settings = load_settings(**({"data": data} if data else {}))
+    if on_demand:
+        return _serve_leases(settings, FORCES[broker])
     known = roles_of(settings)
     credentials = credentials_of(settings, known, os.environ)
     started, left, untold = asyncio.run(choose_roles(known, credentials, roles))
@@ -106,10 +116,28 @@ def up(
         services = fleet_services(settings.data.resolve(), started, workers, separate=separate)
         asyncio.run(
             _supervise(
-                settings, connection, services, environment, console, live=not no_view, supervised=supervised
+                settings,
+                connection,
+                services,
+                environment,
+                console,
+                roles=started,
+                live=not no_view,
+                supervised=supervised,
             )
         )
         console.print("Drained.")
+
+
+def _serve_leases(settings: Settings, force: Force) -> None:
+    """Run the fleet that another command has started. Standard input is that command's lease."""
+    with terminating(), ExitStack() as stack:
+        stack.enter_context(only_here(settings.data))
+        connection = bring_up(settings, force, print_note, stack)
+        first = socket.socket(fileno=os.dup(sys.stdin.fileno()))
+        with open(os.devnull, "rb") as nothing:  # else this copy would keep the lease open
+            os.dup2(nothing.fileno(), sys.stdin.fileno())
+        asyncio.run(OnDemandFleet(settings, connection).run(first))
 
 
 def register(app: typer.Typer) -> None:
@@ -142,6 +170,7 @@ async def _supervise(
     environment: Mapping[str, str],
     console: Console,
     *,
+    roles: Sequence[str],
     live: bool,
     supervised: bool,
 ) -> None:
@@ -155,7 +184,7 @@ async def _supervise(
     end = partial(stop_or_hurry, stop, hurry)
     if supervised:
         call_at_end_of_input(asyncio.get_running_loop(), end)
-    teller = _Teller(console)
+    teller, began = _Teller(console), now_ms()
     is_live = live and console.is_terminal
     supervisor = Supervisor(
         services, environment, changed=(lambda child: None) if is_live else teller.changed
@@ -170,14 +199,29 @@ async def _supervise(
             async with connect(settings_at(settings, connection), os.environ) as fleet:
                 await fleet.prepare()
                 await wait_for_leaders(fleet)
-            if not is_live:
-                teller.topics_are_ready()
+                if not is_live:
+                    teller.topics_are_ready()
+                while not supervising.done() and not await _report_resumed(fleet, roles, began, console):
+                    await asyncio.wait([supervising], timeout=_POLL_SECONDS)
         except BaseException:
             hurry.set()
             stop.set()
             raise
         finally:
             await supervising
+
+
+async def _report_resumed(fleet: Fleet, roles: Sequence[str], began: int, console: Console) -> bool:
+    """Print the earlier jobs that this fleet resumes. Returns False if they are not known yet."""
+    try:
+        if not await is_projected(fleet):
+            return False
+        earlier = [job for job in await fleet.jobs().jobs() if job.submitted_at < began]
+    except Unavailable:  # the processes report it, and wait for Redis, too
+        return False
+    for line in resumed_jobs(earlier, roles):
+        console.print(line, soft_wrap=True)
+    return True
 
 
 class _Teller:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
+from typing import IO
 
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
@@ -31,13 +32,17 @@ from codeconvoy.schemas.job_state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.llm.provider import Credentials
+from codeconvoy.workers.projection.job_projector import JOBS
+from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.start_check import check_models
+from codeconvoy.workers.store.partition_state import LIVE
 
 EMBEDDED_PARTITIONS = 4
 """What librdkafka's mock cluster gives every topic."""
 COMPOSE = Path(__file__).resolve().parents[2] / "deploy" / "compose.yaml"
 """In a checkout; an installed wheel has none."""
+UP_LOCK = "up.lock"
 PLACES = (Path(), Path("fleet"))
 """Where under the directory that it has to itself a fleet is: `convoy up`, the demo."""
 
@@ -90,13 +95,7 @@ def fleet_services(
     They are two at least, so that a merge or a parser that computes never holds up what decides. With
     `separate` each component has a process of its own.
     """
-    place = f"{socket.gethostname()}-{hashlib.sha256(str(data).encode()).hexdigest()[:6]}"
-
-    def service(name: str, arguments: Sequence[str], stage: int, number: int) -> Service:
-        log = data / "logs" / f"{name}-{number}.log"
-        instance = f"{place}-{number}"
-        return Service(f"{name}-{number}", partial(_command, tuple(arguments), instance), log, stage)
-
+    service = partial(local_service, data)
     shares = [(*(SERVICE_ROLES if number == 0 else ()), *roles) for number in range(workers)]
     if separate:
         found = [service(kind, (kind,), stage, 0) for kind, stage in FOLDS.items()]
@@ -107,16 +106,26 @@ def fleet_services(
     return found + [service("workers", ("host", *share), 0, number) for number, share in enumerate(shares)]
 
 
+def local_service(data: Path, name: str, arguments: Sequence[str], stage: int, number: int) -> Service:
+    """One process of the fleet in this directory, which runs `convoy` with these arguments."""
+    instance = f"{socket.gethostname()}-{hashlib.sha256(str(data).encode()).hexdigest()[:6]}-{number}"
+    log = data / "logs" / f"{name}-{number}.log"
+    return Service(f"{name}-{number}", partial(_command, tuple(arguments), instance), log, stage)
+
+
 def _command(arguments: tuple[str, ...], instance: str, port: int) -> Sequence[str]:
     options = ("--instance", instance, "--metrics-port", str(port), "--supervised")
-    return (sys.executable, "-m", "codeconvoy.orchestrator", *arguments, *options)
+    # Without -P, modules in the user's working directory would be imported in place of ours.
+    return (sys.executable, "-P", "-m", "codeconvoy.orchestrator", *arguments, *options)
 
 
-def child_environment(settings: Settings, connection: Connection) -> Mapping[str, str]:
+def child_environment(
+    settings: Settings, connection: Connection, environment: Mapping[str, str] = os.environ
+) -> Mapping[str, str]:
     """The environment of the fleet's processes: the user's own, and where broker and Redis are."""
     return {
         "CONVOY_OWN_MACHINE": "true",
-        **os.environ,
+        **environment,
         "CONVOY_DATA": str(settings.data.resolve()),
         "CONVOY_KAFKA": connection.kafka,
         "CONVOY_REDIS": connection.redis,
@@ -178,6 +187,15 @@ async def wait_for_leaders(fleet: Fleet) -> None:
     await fleet.bus.reader().ends(partitions)
 
 
+async def is_projected(fleet: Fleet) -> bool:
+    """Whether the projector has folded the logs into Redis. Until then, lists of jobs would be incomplete."""
+    for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS)):
+        for partition in range(fleet.topics.partitions):
+            if (await store.load(partition, (LIVE,))).fields[0] is None:
+                return False
+    return True
+
+
 def settings_at(settings: Settings, connection: Connection) -> Settings:
     """The settings, with broker and Redis where they really are."""
     return settings.model_copy(
@@ -198,13 +216,7 @@ def only_here(data: Path) -> Iterator[None]:
         BadInput: there is one, or the directory can't be written.
         Unavailable: what was left over can't be ended.
     """
-    try:
-        data.mkdir(parents=True, exist_ok=True)
-        _hide_from_git(data)
-        lock = (data / "up.lock").open("w")
-    except OSError as error:
-        raise BadInput("data", f"{data} can't be written: {error.strerror}", "Give another --data") from error
-    with lock:
+    with open_lock(data, UP_LOCK) as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -213,6 +225,21 @@ def only_here(data: Path) -> Iterator[None]:
         for place in PLACES:
             end_services_left_over(data / place)
         yield
+
+
+def open_lock(data: Path, name: str) -> IO[bytes]:
+    """Open a lock file in the fleet's directory, which is created if necessary.
+
+    Raises:
+        BadInput: the directory can't be written.
+    """
+    try:
+        data.mkdir(parents=True, exist_ok=True)
+        _hide_from_git(data)
+        return (data / name).open("wb")
+    except OSError as error:
+        remedy = "Give another --data, or set CONVOY_DATA"
+        raise BadInput("data", f"{data} can't be written: {error.strerror}", remedy) from error
 
 
 def _hide_from_git(data: Path) -> None:

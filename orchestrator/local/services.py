@@ -238,7 +238,7 @@ class EmbeddedKafka:
         Raises:
             Unavailable: it did not start.
         """
-        argv = [sys.executable, "-m", "codeconvoy.orchestrator.local.embedded_kafka"]
+        argv = [sys.executable, "-P", "-m", "codeconvoy.orchestrator.local.embedded_kafka"]
         self._process = subprocess.Popen(
             argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
         )

@@ -110,21 +110,37 @@ class Supervisor:
         self._environment = dict(environment)
         self._patience = patience or Patience()
         self._changed = changed
+        self._keepers: dict[str, asyncio.Task[None]] = {}
+        self._keeper_ended = asyncio.Event()
+
+    def add(self, service: Service, environment: Mapping[str, str]) -> Child:
+        """Start one more service, with an environment of its own. Call it before the drain."""
+        child = Child(service)
+        self.children += (child,)
+        self._start_keeper(child, environment)
+        return child
+
+    def _start_keeper(self, child: Child, environment: Mapping[str, str]) -> None:
+        if child.service.name not in self._keepers:
+            keeper = self._keepers[child.service.name] = asyncio.create_task(self._keep(child, environment))
+            keeper.add_done_callback(lambda _: self._keeper_ended.set())
 
     async def run(self, stop: asyncio.Event, hurry: asyncio.Event) -> None:
         """Start everything, keep it running until `stop`, then drain; `hurry` cuts the drain short."""
-        keepers = {child.service.name: asyncio.create_task(self._keep(child)) for child in self.children}
+        for child in self.children:
+            self._start_keeper(child, self._environment)
+        keepers, failing = self._keepers, asyncio.create_task(self._keeper_ended.wait())
         prober = asyncio.create_task(self._probe_all())
         stopping = asyncio.create_task(stop.wait())
         try:
             # A keeper that ends before it was told to has failed itself, not its process.
-            await asyncio.wait([stopping, prober, *keepers.values()], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([stopping, prober, failing], return_when=asyncio.FIRST_COMPLETED)
             for stage in sorted({child.service.stage for child in self.children}):
                 await self._drain(
                     [child for child in self.children if child.service.stage == stage], keepers, hurry
                 )
         finally:
-            for task in (stopping, prober, *keepers.values()):
+            for task in (stopping, failing, prober, *keepers.values()):
                 task.cancel()
             for child in self.children:
                 self._signal(child, signal.SIGKILL)
@@ -132,11 +148,11 @@ class Supervisor:
             with suppress(asyncio.CancelledError):
                 await task
 
-    async def _keep(self, child: Child) -> None:
+    async def _keep(self, child: Child, environment: Mapping[str, str]) -> None:
         """Start the child, and start it again whenever it ends, until it is draining."""
         while not child.draining.is_set():
             began = time.monotonic()
-            status = await self._run_once(child)
+            status = await self._run_once(child, environment)
             if child.draining.is_set():
                 break
             held = time.monotonic() - began >= self._patience.holds
@@ -156,7 +172,7 @@ class Supervisor:
             child.restarts += 1
         self._become(child, State.STOPPED)
 
-    async def _run_once(self, child: Child) -> int:
+    async def _run_once(self, child: Child, environment: Mapping[str, str]) -> int:
         """One process from start to end; answers its exit status."""
         service = child.service
         service.log.parent.mkdir(parents=True, exist_ok=True)
@@ -170,7 +186,7 @@ class Supervisor:
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
-                env=self._environment,
+                env=environment,
             )
         child.pid, child.hangs_since = process.pid, None
         if child.draining.is_set():

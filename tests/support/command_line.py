@@ -98,6 +98,13 @@ class Command:
         self._process = ForkedProcess(arguments, directory, environment, self._out, self._err)
         self._process.end_input()
 
+    def has_ended(self) -> bool:
+        return self._process.poll() is not None
+
+    def output(self) -> str:
+        """What it has written to stdout so far."""
+        return self._out.read_text() if self._out.exists() else ""
+
     def errors(self) -> str:
         """What it has written to stderr so far."""
         return self._err.read_text() if self._err.exists() else ""

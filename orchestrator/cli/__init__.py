@@ -16,6 +16,7 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.cli.help_values import NamedValues
 from codeconvoy.orchestrator.fleet.logs import kafka_client
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
@@ -61,10 +62,9 @@ def convoy(
 ) -> None:
     """Run many coding agents on one git repository, and get one branch with everybody's work.
 
-    Start a fleet in one terminal, and give it work in another:
+    In a git repository, run a job file, or give goals to coding agents:
 
     ```sh
-    convoy up
     convoy run job.yaml
     convoy run --agent claude-code "Add type hints to storage"
     ```
@@ -82,7 +82,11 @@ def groups_of(arguments: Sequence[str]) -> Sequence[str]:
 def make_app(groups: Iterable[str] = tuple(GROUPS)) -> typer.Typer:
     """The command line with these groups of commands."""
     app = typer.Typer(
-        name="convoy", no_args_is_help=True, pretty_exceptions_enable=False, rich_markup_mode="markdown"
+        name="convoy",
+        cls=NamedValues,
+        no_args_is_help=True,
+        pretty_exceptions_enable=False,
+        rich_markup_mode="markdown",
     )
     app.callback()(convoy)
     for group in groups:

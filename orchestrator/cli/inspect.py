@@ -53,6 +53,7 @@ WorkspaceOption = Annotated[
 AtOption = Annotated[
     str | None,
     typer.Option(
+        metavar="CHANGE|TIME",
         help="The number of a change, or an ISO time, in UTC if it has no zone. Default: now.",
         callback=not_empty("--at", "Give the number of a change, or a time"),
     ),

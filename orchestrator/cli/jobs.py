@@ -70,12 +70,18 @@ def run(
         list[str] | None,
         typer.Option(help="Coding agent for the goals, such as claude-code. If repeated, they take turns."),
     ] = None,
-    check: Annotated[str, typer.Option(help="With --agent: a command that the result must pass.")] = "",
+    check: Annotated[
+        str, typer.Option(metavar="COMMAND", help="With --agent: a command that the result must pass.")
+    ] = "",
     prepare: Annotated[
-        str, typer.Option(help="With --agent: a command that installs what the project depends on.")
+        str,
+        typer.Option(
+            metavar="COMMAND", help="With --agent: a command that installs what the project depends on."
+        ),
     ] = "",
     budget: Annotated[
-        float, typer.Option(min=0, help="With --agent: most dollars it may cost; 0: no limit.")
+        float,
+        typer.Option(metavar="DOLLARS", min=0, help="With --agent: most dollars it may cost; 0: no limit."),
     ] = 0,
     workspace: Annotated[
         str, typer.Option(help="With --agent: start afresh in a workspace of this name, with its own branch.")

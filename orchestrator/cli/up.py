@@ -70,14 +70,19 @@ def up(
         typer.Option(help="auto: the best broker available; kafka: a real one; embedded: a mock."),
     ] = BrokerChoice.AUTO,
     workers: Annotated[
-        int, typer.Option(min=1, max=MAX_WORKERS, help="Workers for each role, each in a process of its own.")
+        int,
+        typer.Option(
+            metavar="N", min=1, max=MAX_WORKERS, help="Workers for each role, each in a process of its own."
+        ),
     ] = 1,
     roles: Annotated[
         str | None, typer.Option(help="Roles to start, separated by commas. Default: all that can run here.")
     ] = None,
     data: Annotated[
         Path | None,
-        typer.Option(help="Directory for logs and data. Default: CONVOY_DATA, or .convoy."),
+        typer.Option(
+            metavar="DIRECTORY", help="Directory for logs and data. Default: CONVOY_DATA, or .convoy."
+        ),
     ] = None,
     separate: Annotated[
         bool, typer.Option("--separate", help="Start a process for each component, instead of two for all.")

@@ -65,7 +65,11 @@ class User:
         """Return the command when one goal is done, and the other has a draft."""
         running = self.start("run", "--agent", "script", "RUN echo 1 > one.txt", ENDLESS)
         wanted = ("one.txt: done", "sleep 500: 1 file edited")
-        until(lambda: running.has_ended() or all(line in running.output() for line in wanted), running.output, 180)
+        until(
+            lambda: running.has_ended() or all(line in running.output() for line in wanted),
+            running.output,
+            180,
+        )
         assert not running.has_ended(), running.output() + running.errors()
         return running
 
@@ -113,6 +117,7 @@ def test_the_job_of_a_killed_command_resumes_only_after_an_announcement(user):
 
 def test_runs_share_a_fleet_that_stops_after_the_last_and_a_mock_is_announced(user):
     user.mirror.files.clear()
+    del user.environment["CONVOY_PARTITIONS"]  # the mock has a count of its own
     first = user.start_two_goals()
     assert (
         first.errors().index("HTTP 404") < first.errors().index("mock broker") < first.errors().index("Job ")
@@ -122,7 +127,7 @@ def test_runs_share_a_fleet_that_stops_after_the_last_and_a_mock_is_announced(us
     first.signal(signal.SIGTERM)
     assert (first.end().returncode, user.published(), user.has_fleet()) == (143, {"one.txt"}, True)
 
-    job = "repository: .\ngoal: Sort\nfiles: ['*.py']\npipeline: {generate: [isort]}\n"
+    job = "repository: .\ngoal: Sort\nfiles: ['*.py']\npipeline: {generate: [isort], review: [], test: []}\n"
     (user.repository / "job.yaml").write_text(job)
     assert "Starting one" not in user.run("run", "job.yaml").stderr
     jobs = json.loads(user.run("jobs", "-o", "json").stdout)

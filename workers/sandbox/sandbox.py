@@ -24,6 +24,7 @@ from typing import Any, TypeVar, TypeVarTuple
 
 from codeconvoy.schemas.errors import Unavailable, Unlimited
 from codeconvoy.workers.sandbox import cgroups, seccomp
+from codeconvoy.workers.sandbox.apparmor import apparmor_remedy
 from codeconvoy.workers.sandbox.bubblewrap import (
     ACCOUNTS,
     EMPTY,
@@ -62,10 +63,11 @@ def bubblewrap() -> str:
     program = shutil.which("bwrap")
     if program is None:
         raise Unavailable("Sandbox", "bubblewrap is not installed", "Run `apt-get install bubblewrap`")
+    program = os.path.realpath(program)  # a link to it may be in a directory that only this user can enter
     if platform.machine() not in seccomp.MACHINES:
         raise Unavailable("Sandbox", f"there is no system call filter for {platform.machine()}", _REMEDY)
     if reason := asyncio.run(_probe(program)):
-        raise Unavailable("Sandbox", f"bubblewrap can't be used here: {reason}", _REMEDY)
+        raise Unavailable("Sandbox", f"bubblewrap can't be used here: {reason}", apparmor_remedy() or _REMEDY)
     return program
 
 

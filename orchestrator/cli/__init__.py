@@ -28,6 +28,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "tasks": ("tasks", "task"),
     "output": ("output",),
     "undo": ("undo",),
+    "publish": ("publish",),
     "conflicts": ("conflicts",),
     "why": ("why",),
     "inspect": ("state", "log"),

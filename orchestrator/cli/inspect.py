@@ -46,7 +46,7 @@ WorkspaceOption = Annotated[
     typer.Option(
         "--workspace",
         "-w",
-        help="The file's workspace. Needed if there are several.",
+        help="The file's workspace. Default: the last that changed it, unless jobs named theirs.",
         callback=not_empty("--workspace", "Name one, as `convoy jobs -o json` does, or leave it out"),
     ),
 ]

@@ -115,6 +115,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "workspace": job.spec.workspace if job.spec else "",
         "directory": job.spec.directory if job.spec else "",
         "preflight": preflight_of(job),
+        "start": job.imported.start if job.imported else "",
         "submitted_at": job.submitted_at,
         "updated_at": job.updated_at,
         "elapsed_seconds": elapsed_seconds(job, now),
@@ -146,6 +147,8 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
     """What happened to a job between two looks at it, a line each."""
     if after.imported is not None and (before is None or before.imported is None):
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
+        if after.imported.start:
+            yield plain(after.imported.start)
         yield f"begins at commit {after.imported.commit[:12]}{files}"
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"

@@ -34,7 +34,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.jobs.job_file import load, roles_asked, spec_of_goals
 from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, short_goal
-from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name
+from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
 from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -84,7 +84,7 @@ def run(
         typer.Option(metavar="DOLLARS", min=0, help="With --agent: most dollars it may cost; 0: no limit."),
     ] = 0,
     workspace: Annotated[
-        str, typer.Option(help="With --agent: start afresh in a workspace of this name, with its own branch.")
+        str, typer.Option(help="With --agent: open or continue this workspace, with its own branch.")
     ] = "",
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -127,7 +127,7 @@ def run_spec(spec: JobSpec, output: Output) -> None:
     async def begin(fleet: Fleet) -> str:
         job_id = await _submit(fleet, looked, is_starting=is_starting)
         if output is Output.TEXT:
-            _show_submitted(stderr(), looked, job_id)
+            _show_submitted(stderr(), looked, job_id, await workspace_of(fleet, looked, job_id))
         return job_id
 
     _run_to_end(looked.spec, begin, output)
@@ -182,11 +182,16 @@ def submit_job(
         _show_preview(looked, output)
         return
     check_standing(load_settings())
-    job_id = with_fleet(lambda fleet: _submit(fleet, looked), prepares=True)
+
+    async def work(fleet: Fleet) -> tuple[str, str]:
+        job_id = await _submit(fleet, looked)
+        return job_id, await workspace_of(fleet, looked, job_id)
+
+    job_id, workspace = with_fleet(work, prepares=True)
     if output is Output.JSON:
-        print_json({"job_id": job_id, "workspace": looked.spec.workspace, "tasks": len(looked.tasks)})
+        print_json({"job_id": job_id, "workspace": workspace, "tasks": len(looked.tasks)})
     else:
-        _show_submitted(stderr(), looked, job_id)
+        _show_submitted(stderr(), looked, job_id, workspace)
         stdout().print(job_id)
 
 
@@ -344,13 +349,13 @@ def _preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
 async def _submit(fleet: Fleet, looked: Preview, *, is_starting: bool = False) -> str:
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
-    return await submit(fleet, looked.spec, is_starting=is_starting)
+    return await submit(fleet, looked.submitted, is_starting=is_starting)
 
 
-def _show_submitted(console: Console, looked: Preview, job_id: str) -> None:
+def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: str) -> None:
     planned = counted(len(looked.tasks), "task") if looked.tasks else f"planned by {looked.spec.planner}"
     files = f"{counted(len(looked.files), 'file')}, " if looked.files else ""
-    console.print(f"Job {job_id}: {files}{planned}, workspace {looked.spec.workspace}")
+    console.print(f"Job {job_id}: {files}{planned}, workspace {workspace or 'not chosen yet'}")
     for skip in looked.skipped:
         console.print(f"  skipped {plain(skip.path)}: {plain(skip.reason)}")
 
@@ -372,7 +377,8 @@ def _show_preview(looked: Preview, output: Output) -> None:
         return
     console = stdout()
     console.print(f"repository  {looked.spec.repository} at {looked.commit[:12]}")
-    console.print(f"workspace   {looked.spec.workspace}")
+    later = "" if looked.names_workspace else ", or a later one of this ref"
+    console.print(f"workspace   {looked.spec.workspace}{later}")
     roles = sorted({task.role for task in looked.tasks})
     planned = f"{len(looked.tasks)}, by {', '.join(roles)}" if looked.tasks else f"from {looked.spec.planner}"
     console.print(f"files       {len(looked.files)}")
@@ -411,7 +417,12 @@ async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
         with Live(console=console, auto_refresh=False, transient=True) as live:
 
             def show(before: Look | None, look: Look) -> None:
-                lines.extend(job_view.changes(before.job if before else None, look.job))
+                start = look.job.imported.start if look.job.imported else ""
+                for line in job_view.changes(before.job if before else None, look.job):
+                    if line == plain(start):  # stays on the screen, above the view
+                        console.print(line, soft_wrap=True)
+                    else:
+                        lines.append(line)
                 live.update(job_view.progress(look, now_ms(), tuple(lines)), refresh=True)
 
             ended = await follow(fleet, job_id, show, every_look=True)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 from opentelemetry.trace import SpanKind
+from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.job_file import check
@@ -33,12 +34,15 @@ from codeconvoy.workers.bus.protocol import Outgoing, Reader, TopicPartition
 from codeconvoy.workers.git.publish import check_free
 from codeconvoy.workers.git.selection import Selection, Skipped, select
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 SOURCE = "client"
 ANSWER_SECONDS = 30.0
 """How long the answer to a submission is waited for."""
 START_SECONDS = 120.0
 """The same, if the fleet is just starting."""
+CHOICE_SECONDS = 10.0
+"""How long the workspace of an accepted job may take to reach the projection."""
 LOOK_SECONDS = 2.0
 """How long a job is looked for that has no answer."""
 
@@ -56,6 +60,13 @@ class Preview:
     skipped: tuple[Skipped, ...]
     tasks: tuple[TaskSpec, ...]
     """Of the first stage; empty where a planner will say."""
+    names_workspace: bool = True
+    """False: the fleet chooses the workspace, and that of `spec` is only the name of the first one."""
+
+    @property
+    def submitted(self) -> JobSpec:
+        """The job as it is submitted."""
+        return self.spec if self.names_workspace else msgspec.structs.replace(self.spec, workspace="")
 
 
 def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
@@ -74,7 +85,9 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     if not spec.planner and (bad := unplannable(tasks)) is not None:
         raise bad
     files = tuple(file.path for file in selection.files)
-    return Preview(spec, source.commit, files, selection.absent, selection.skipped, tasks)
+    return Preview(
+        spec, source.commit, files, selection.absent, selection.skipped, tasks, bool(job.workspace)
+    )
 
 
 def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Selection:
@@ -121,6 +134,20 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False) -> s
     if answer is not None and not answer.job_id:
         raise BadInput(answer.field, answer.reason, answer.remedy)
     return job_id
+
+
+async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
+    """The workspace of a job that was just submitted; empty if the fleet's choice is not known yet."""
+    if looked.names_workspace:
+        return looked.spec.workspace
+    try:
+        async with asyncio.timeout(CHOICE_SECONDS):
+            imported = await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
+    except (Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
+        return ""
+    if imported is None:
+        return ""
+    return imported.choice.workspace if imported.choice else looked.spec.workspace
 
 
 async def _is_known(fleet: Fleet, job_id: str) -> bool:

@@ -21,6 +21,7 @@ from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 ANSWER_SECONDS = 120.0
+NOT_PUBLISHED = "not published"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +97,9 @@ async def publish(fleet: Fleet, workspace: str, change: int) -> str:
     """
     _, published = await _answer(fleet, workspace, PublishWork(), change)
     if published.kind is not AnswerKind.LANDED:
-        return f"not published: {published.reason}"
+        whole = published.refusal  # the answer's own reason may be cut
+        reason = f"{whole.field}: {whole.reason}. {whole.remedy}" if whole else published.reason
+        return f"{NOT_PUBLISHED}: {reason}"
     view = await fleet.workspaces().view(workspace)
     return f"published on {view.base.branch}" if view else ""
 

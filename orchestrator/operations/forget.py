@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.jobs.submissions import SUBMISSIONS
 from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.processes.access import access_by_process
 from codeconvoy.schemas.errors import BadInput, PartitionLost
-from codeconvoy.schemas.topics import Topics, check_role, file_key
+from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.engine.recent_outputs import PREFIX as SENT
@@ -42,7 +42,7 @@ class Known:
     proposals: int
     """Records of it on the log of proposals."""
     others: tuple[str, ...]
-    """Other workspaces on the same log, sorted."""
+    """Other workspaces on the same log that are not forgotten, sorted."""
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
@@ -73,8 +73,15 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         frozenset(job.job_id for job in own),
         tuple(sorted(job.job_id for job in own if not job.ended)),
         counts[workspace],
-        tuple(sorted(names - {workspace})),
+        tuple([name for name in sorted(names - {workspace}) if not await _is_forgotten(fleet, name)]),
     )
+
+
+async def _is_forgotten(fleet: Fleet, workspace: str) -> bool:
+    """Read the mark of an erased workspace. No projector is waited for: the fleet may be stopped."""
+    partition = partition_of(workspace, fleet.topics.partitions)
+    loaded = await fleet.store(WORKSPACES).load(partition, [forgotten_field(workspace)])
+    return loaded.fields[0] is not None
 
 
 def check_still(known: Known) -> None:
@@ -149,7 +156,7 @@ def check_alone(known: Known) -> None:
     """
     if known.others:
         reason = f"other workspaces are on the same topics: {', '.join(known.others)}"
-        remedy = "Leave out --topics; to be able to erase a log alone, give its workspace a CONVOY_PREFIX"
+        remedy = "Leave out --topics, or forget those first. A workspace with its own CONVOY_PREFIX has its own log"
         raise BadInput("--topics", reason, remedy)
 
 

@@ -21,7 +21,7 @@ from packageurl.contrib.purl2url import DEFAULT_MAVEN_REPOSITORY
 from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn
 
-from codeconvoy.orchestrator.local.maven_settings import Repositories, find_repositories
+from codeconvoy.orchestrator.local.maven_repositories import Repositories, find_repositories
 from codeconvoy.schemas.errors import Unavailable
 
 KAFKA_LOCK = Path(__file__).with_name("kafka.lock")
@@ -88,7 +88,7 @@ def _fetch_all(jars: Sequence[Jar], directory: Path, repositories: Repositories)
     columns = (BarColumn(), DownloadColumn(), TimeRemainingColumn())
     with (
         Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as bar,
-        httpx2.Client(auth=repositories.login, timeout=_TIMEOUT, follow_redirects=True) as client,
+        httpx2.Client(headers=repositories.headers, timeout=_TIMEOUT, follow_redirects=True) as client,
         (directory / ".lock").open("wb") as turn,
     ):
         task, done = bar.add_task("", total=total), 0

@@ -6,7 +6,7 @@ from hashlib import sha256
 import pytest
 
 from codeconvoy.orchestrator.local.jars import kafka_jars
-from codeconvoy.orchestrator.local.maven_settings import find_repositories
+from codeconvoy.orchestrator.local.maven_repositories import find_repositories
 from codeconvoy.orchestrator.local.service_choice import ServicePaths, fetch_local_kafka
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.maven_mirror import maven_mirror

@@ -15,9 +15,9 @@ _COPIED = ("mirrors", "profiles", "activeProfiles", "pluginGroups")
 
 def read_maven(settings: ToolSettings) -> None:
     """Read the user's settings.xml and that of the Maven on the PATH."""
-    files = list(_parse_files(settings))
+    files = list(parse_maven_files(settings))
     logins = {
-        server.findtext("id"): _login(server)
+        server.findtext("id"): server_login(server)
         for file in reversed(files)
         for server in file.iterfind("servers/server")
     }
@@ -43,7 +43,7 @@ def read_maven(settings: ToolSettings) -> None:
             settings.no_proxy = proxy.findtext("nonProxyHosts", "").replace("|", ",").replace("*", "")
 
 
-def _parse_files(settings: ToolSettings) -> Iterator[Element]:
+def parse_maven_files(settings: ToolSettings) -> Iterator[Element]:
     """Yield each settings file, the user's first, without namespaces and with `${env.NAME}` replaced."""
     paths = [settings.home / ".m2/settings.xml"]
     if program := shutil.which("mvn", path=settings.environment.get("PATH", "")):
@@ -58,7 +58,8 @@ def _parse_files(settings: ToolSettings) -> Iterator[Element]:
         yield root
 
 
-def _login(server: Element) -> str:
+def server_login(server: Element) -> str:
+    """Return the Authorization header for a server entry; empty if it has no login."""
     for header in server.iterfind("configuration/httpHeaders/property"):
         if header.findtext("name") == "Authorization":
             return header.findtext("value", "")

@@ -156,7 +156,7 @@ def check_alone(known: Known) -> None:
     """
     if known.others:
         reason = f"other workspaces are on the same topics: {', '.join(known.others)}"
-        remedy = "Leave out --topics, or forget those first. A workspace with its own CONVOY_PREFIX has its own log"
+        remedy = "Leave out --topics, or forget those first. Each CONVOY_PREFIX has its own log"
         raise BadInput("--topics", reason, remedy)
 
 

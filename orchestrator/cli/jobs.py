@@ -4,7 +4,7 @@ import asyncio
 import os
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Annotated
 
@@ -29,10 +29,20 @@ from codeconvoy.orchestrator.cli.common import (
 from codeconvoy.orchestrator.cli.interrupts import attend, interruptible
 from codeconvoy.orchestrator.cli.job_view import Look
 from codeconvoy.orchestrator.cli.own_fleet import check_standing, running_fleet
+from codeconvoy.orchestrator.cli.run_options import RunOptions, spec_of_arguments, spec_of_file
+from codeconvoy.orchestrator.cli.starting_point import (
+    AgentOption,
+    BudgetOption,
+    CheckOption,
+    NoPreflightOption,
+    ParallelOption,
+    PrepareOption,
+    UncommittedOption,
+)
 from codeconvoy.orchestrator.fleet.connection import check_partitions, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.jobs.job_file import load, roles_asked, spec_of_goals
+from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, short_goal
 from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
 from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
@@ -66,35 +76,27 @@ JobId = Annotated[
 
 def run(
     what: Annotated[list[str], typer.Argument(metavar="JOB.yaml | GOAL…", help="A job file, or goals.")],
-    agent: Annotated[
-        list[str] | None,
-        typer.Option(help="Coding agent for the goals, such as claude-code. If repeated, they take turns."),
-    ] = None,
-    check: Annotated[
-        str, typer.Option(metavar="COMMAND", help="With --agent: a command that the result must pass.")
-    ] = "",
-    prepare: Annotated[
-        str,
-        typer.Option(
-            metavar="COMMAND", help="With --agent: a command that installs what the project depends on."
-        ),
-    ] = "",
-    budget: Annotated[
-        float,
-        typer.Option(metavar="DOLLARS", min=0, help="With --agent: most dollars it may cost; 0: no limit."),
-    ] = 0,
+    *,
+    agent: AgentOption = None,
+    check: CheckOption = None,
+    prepare: PrepareOption = None,
+    budget: BudgetOption = None,
+    parallel: ParallelOption = None,
+    include_uncommitted: UncommittedOption = False,
+    no_preflight: NoPreflightOption = False,
     workspace: Annotated[
-        str, typer.Option(help="With --agent: open or continue this workspace, with its own branch.")
+        str, typer.Option(help="With goals: open or continue this workspace, with its own branch.")
     ] = "",
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Run a job, and watch it to its end.
 
-    With --agent, each goal gets a coding agent of its own. All work on the repository of this directory at
+    Each goal gets a coding agent of its own. All work on the repository of this directory at
     the same time, and the result is one branch.
 
     Without `convoy up`, a fleet is started, and stops after its last job. Ctrl-C then publishes what has
     landed, and `convoy retry` continues.
+    `convoy init` saves the options for goals in convoy.toml.
 
     The exit code is 0 if the job succeeded, else 1.
 
@@ -103,19 +105,17 @@ def run(
     convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
     ```
     """
-    if agent:
-        check_goals(what)
-        spec = spec_of_goals(
-            Path.cwd(), what, agent, check=check, prepare=prepare, usd=budget, workspace=workspace
-        )
-    elif len(what) > 1 or not os.path.exists(what[0]):
-        reason = "one job file is expected" if len(what) > 1 else f"there is no file {what[0]!r}"
-        raise BadInput("JOB.yaml", reason, "Check the path, or use --agent NAME to give goals")
-    elif check or prepare or budget or workspace:
-        remedy = "Set check, prepare, budget and workspace in the job file"
-        raise BadInput("JOB.yaml", "--check, --prepare, --budget and --workspace need --agent", remedy)
-    else:
-        spec = load(Path(what[0]))
+    options = RunOptions(
+        agent=tuple(agent) if agent else None,
+        check=check,
+        prepare=prepare,
+        budget=budget,
+        parallel=parallel,
+        workspace=workspace,
+        include_uncommitted=include_uncommitted,
+        no_preflight=no_preflight,
+    )
+    spec = spec_of_arguments(what, options, load_settings().cache)
     run_spec(spec, output)
 
 
@@ -146,28 +146,15 @@ def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output:
     async def work(fleet: Fleet) -> JobState:
         return await attend(fleet, begin(fleet), lambda job_id: _watch(fleet, job_id, output), then)
 
-    with running_fleet(load_settings(), roles_asked(spec)) as then:
+    with running_fleet(load_settings(), roles_asked(spec), spec.parallel) as then:
         ended = with_fleet(work, prepares=True)
     _exit_with(ended)
-
-
-def check_goals(goals: Sequence[str]) -> None:
-    """Refuse goals that no agent could understand.
-
-    Raises:
-        BadInput: one is empty, or is a job file.
-    """
-    for goal in goals:
-        if not goal.strip():
-            raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")
-        if goal.endswith((".yaml", ".yml")) and os.path.exists(goal):
-            remedy = "Leave out --agent: the job file names the roles"
-            raise BadInput("GOAL", f"{goal!r} is a file, not a goal", remedy)
 
 
 def submit_job(
     job: JobFile,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the tasks, and submit nothing.")] = False,
+    include_uncommitted: UncommittedOption = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Submit a job, and print its id.
@@ -177,7 +164,8 @@ def submit_job(
     JOB=$(convoy submit job.yaml) && convoy watch $JOB
     ```
     """
-    looked = _preview(load(job))
+    options = RunOptions(include_uncommitted=include_uncommitted)
+    looked = _preview(spec_of_file(job, options, load_settings().cache))
     if dry_run:
         _show_preview(looked, output)
         return
@@ -356,6 +344,8 @@ def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: s
     planned = counted(len(looked.tasks), "task") if looked.tasks else f"planned by {looked.spec.planner}"
     files = f"{counted(len(looked.files), 'file')}, " if looked.files else ""
     console.print(f"Job {job_id}: {files}{planned}, workspace {workspace or 'not chosen yet'}")
+    if looked.spec.directory:
+        console.print(f"  agents, prepare and the check start in {plain(looked.spec.directory)}/")
     for skip in looked.skipped:
         console.print(f"  skipped {plain(skip.path)}: {plain(skip.reason)}")
 

@@ -37,14 +37,17 @@ class Interrupted(StrEnum):
 
 
 @contextmanager
-def running_fleet(settings: Settings, roles: Sequence[str]) -> Iterator[Interrupted]:
+def running_fleet(settings: Settings, roles: Sequence[str], parallel: int = 0) -> Iterator[Interrupted]:
     """Use the standing fleet, or else start or join a fleet on demand. Yields the fate of an interrupted job.
+
+    Workers that are started for the job have room for `parallel` agents.
 
     Raises:
         BadInput: a role can't run on this machine.
         Unavailable: the fleet does not start.
     """
     if has_standing_fleet(settings):
+        _report_capacity(settings, roles, parallel)
         yield Interrupted.GOES_ON
         return
     _check_roles(settings, roles)
@@ -55,13 +58,25 @@ def running_fleet(settings: Settings, roles: Sequence[str]) -> Iterator[Interrup
             jobs = with_fleet(lambda fleet: fleet.jobs().jobs())
             for line in resumed_jobs(jobs, set(roles) - grant.running):
                 print_note(line)
-        if leases.enter_context(lease(settings, (*FOLDS, *SERVICE_ROLES, *roles), print_note)) is None:
+            _report_capacity(settings, set(roles) & grant.running, parallel)
+        sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
+        if leases.enter_context(lease(sized, (*FOLDS, *SERVICE_ROLES, *roles), print_note)) is None:
             yield Interrupted.GOES_ON
         elif find_connection(settings).embedded:
             print_note(MOCK_WARNING)
             yield Interrupted.IS_LOST
         else:
             yield Interrupted.IS_KEPT
+
+
+def _report_capacity(settings: Settings, running: Collection[str], parallel: int) -> None:
+    """Print a note if the workers of these roles, which run already, may be too small for a job."""
+    slots = sum(role.concurrency for name, role in roles_of(settings).items() if name in running)
+    if 0 < slots < parallel:
+        print_note(
+            f"Note: running workers keep their size, so they may run only {slots} agents at once. "
+            f"For {parallel}, start them with CONVOY_PARALLEL={parallel}"
+        )
 
 
 def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:

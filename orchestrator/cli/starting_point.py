@@ -28,7 +28,7 @@ PrepareOption = Annotated[
     str | None, typer.Option(metavar="COMMAND", help="Installs what the project depends on.")
 ]
 BudgetOption = Annotated[
-    float | None, typer.Option(min=0, metavar="USD", help="The most that a job may cost; 0: no limit.")
+    float | None, typer.Option(min=0, metavar="DOLLARS", help="The most that a job may cost; 0: no limit.")
 ]
 ParallelOption = Annotated[
     int | None,

@@ -142,7 +142,8 @@ def _request(settings: Settings, components: Sequence[str]) -> Request:
     # The fleet may have another working directory.
     paths = {b"CONVOY_ROLES": settings.roles, b"CONVOY_CACHE": settings.cache}
     absolute = {name: bytes(path.absolute()) for name, path in paths.items() if path is not None}
-    return Request(tuple(components), {**os.environb, **absolute})
+    parallel = {b"CONVOY_PARALLEL": b"%d" % settings.parallel}
+    return Request(tuple(components), {**os.environb, **absolute, **parallel})
 
 
 def _connect_or_start(

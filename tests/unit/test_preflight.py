@@ -14,7 +14,7 @@ from tests.support.git_repos import repository
 
 
 def preflight(tmp_path, check, prepare="", directory="", seconds=60):
-    repo = repository(tmp_path / "repo", {"test.sh": b"true\n"})
+    repo = repository(tmp_path / "repo", {"test.sh": b"true\n", "requirements.txt": b"Some-Library>=1\n"})
     settings = load_settings(cache=tmp_path / "cache")
     commands = local_commands(settings, directory, CommandLog())
     return asyncio.run(
@@ -31,6 +31,7 @@ def preflight(tmp_path, check, prepare="", directory="", seconds=60):
         ("./test.sh", "Permission denied", "executable"),
         ("python3 -m no_such_runner", "No module named no_such_runner", "prepare"),
         ('test "${DATABASE_URL?}"', "DATABASE_URL", "CONVOY_SANDBOX_VARIABLES"),
+        ("python3 -c 'import some_library'", "some_library", "prepare"),
         ("if then", "yntax error", "Correct the command"),
     ],
 )
@@ -67,6 +68,8 @@ def test_a_missing_start_folder_is_named(tmp_path):
     "output",
     [
         "E   ModuleNotFoundError: No module named 'shop.cart'\n1 error",
+        "Error: Cannot find module './shop'",
+        "ModuleNotFoundError: No module named 'cart'",
         "--- Captured stderr ---\n/bin/sh: 1: convert: not found\n1 failed",
         "socket.gaierror: Temporary failure in name resolution\n1 failed, 80 passed",
         "error[E0425]: cannot find function `total` in this scope",
@@ -74,7 +77,7 @@ def test_a_missing_start_folder_is_named(tmp_path):
     ],
 )
 def test_failures_that_a_job_may_fix_do_not_end_it(output):
-    assert diagnose_check("make test", 2, output).has_started
+    assert diagnose_check("make test", 2, output, {"shop"}).has_started
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ only select a remedy.
 """
 
 import re
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 
 from codeconvoy.schemas.excerpts import without_colours
@@ -51,6 +52,12 @@ _CANNOT_START = (
     (r"^\[(?:ERROR|FATAL)\] .*(?:Could not transfer artifact|in offline mode)", _OFFLINE),  # Maven
 )
 """Messages and their remedies. If a message has a `name`, the command must contain that name."""
+_NOT_INSTALLED = (
+    (r"ModuleNotFoundError: No module named '(?P<name>\w+)'", _PACKAGE),
+    (r"Cannot find (?:module|package) '(?P<name>(?:@[\w.-]+/)?\w[\w.-]*)'", _PACKAGE),
+)
+_MANIFEST = re.compile(r"(?:.*/)?(?:package\.json|pyproject\.toml|setup\.(?:py|cfg))|.*requirements.*\.txt")
+_REQUIREMENT = re.compile(r"""(?m)(?:^[ \t]*|["'])([@\w][\w./-]*) *(?=["'<>=~!;\[\r]|$)""")
 _HINTS = (
     (r": (?:command )?not found$|error while loading shared libraries", _PROGRAM),
     (r"ModuleNotFoundError: |Cannot find (?:module|package) '", _PACKAGE),
@@ -69,15 +76,25 @@ class Diagnosis:
     has_started: bool = True
 
 
-def diagnose_check(command: str, exit_code: int, output: str) -> Diagnosis:
-    """Explain a failed check, and decide whether it has started at all."""
+def diagnose_check(command: str, exit_code: int, output: str, packages: Container[str] = ()) -> Diagnosis:
+    """Explain a failed check, and decide whether it has started at all.
+
+    `packages` are those that the project declares. Any other missing module may be the job's to write.
+    """
     output = without_colours(output).strip()
-    if found := _search(_CANNOT_START, command, output):
+    if found := _search(_CANNOT_START, command, output) or _search(_NOT_INSTALLED, packages, output):
         return Diagnosis(*found, has_started=False)
     remedy = {_NOT_EXECUTABLE: _EXECUTABLE, _NOT_FOUND: _PROGRAM}.get(exit_code)
     last_line = output.rpartition("\n")[2].strip()[:MAX_CAUSE_CHARS] or "no output"
     found = _search(_HINTS, command, output) or (last_line, remedy or _UNKNOWN)
     return Diagnosis(*found, has_started=remedy is None)
+
+
+def declared_packages(paths: Iterable[str], read: Callable[[str], bytes]) -> set[str]:
+    """Return the names that Python and Node manifests hold in the form of a dependency, also as modules."""
+    texts = (read(path).decode(errors="replace") for path in paths if _MANIFEST.fullmatch(path))
+    names = {name for text in texts for name in _REQUIREMENT.findall(text)}
+    return names | {name.lower().replace("-", "_") for name in names}
 
 
 def remedy_for_prepare(command: str, output: str) -> str:
@@ -86,11 +103,11 @@ def remedy_for_prepare(command: str, output: str) -> str:
     return _MIRROR if remedy == _OFFLINE or "CONVOY_SANDBOX_MIRRORS" in output else remedy
 
 
-def _search(rules: tuple[tuple[str, str], ...], command: str, output: str) -> tuple[str, str] | None:
+def _search(rules: tuple[tuple[str, str], ...], names: Container[str], output: str) -> tuple[str, str] | None:
     """Return the line and the remedy of the first rule that matches."""
     for pattern, remedy in rules:
         for match in re.finditer(pattern, output, re.MULTILINE):
-            if (match.groupdict().get("name") or "") in command:
+            if (match.groupdict().get("name") or "") in names:
                 start = output.rfind("\n", 0, match.start()) + 1
                 return output[start:].partition("\n")[0].strip()[:MAX_CAUSE_CHARS], remedy
     return None

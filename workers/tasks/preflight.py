@@ -3,7 +3,7 @@
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
-from codeconvoy.workers.tasks.diagnosis import diagnose_check, remedy_for_prepare
+from codeconvoy.workers.tasks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 
 CHECK_SECONDS = 180.0
@@ -48,7 +48,8 @@ async def run_preflight(
     elif outcome.timed_out:
         reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
     else:
-        found = diagnose_check(check, code, output)
+        packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+        found = diagnose_check(check, code, output, packages)
         executed, remedy = found.has_started or outcome.tests_passed > 0, missing + found.remedy
         what = "fails before any change" if executed else "can't start"
         reason = f"the check {what} (exit status {code}): {found.cause}"

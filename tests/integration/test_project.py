@@ -1,0 +1,82 @@
+"""A user's project from `convoy init` to `convoy output`, with a fleet and a scripted agent."""
+
+import json
+
+import pytest
+
+from tests.support.command_line import Command
+from tests.support.fleets import CORE, Fleet, unique_prefix
+from tests.support.git_repos import git, repository
+from tests.support.services import erase_prefix
+
+KEY = "made-up-key-0123456789abcdef"
+ROLES = r"""
+[roles.script]
+kind = "edit"
+provider = "agent"
+options = { argv = ['sh', '-c', 'eval "$(grep "^RUN " | cut -c5-)"'] }
+"""
+
+
+@pytest.fixture(scope="module")
+def fleet(kafka, redis_server, tmp_path_factory):
+    prefix, directory = unique_prefix(), tmp_path_factory.mktemp("fleet")
+    with Fleet(
+        kafka, redis_server, prefix, directory, roles=ROLES, environment={"OPENAI_API_KEY": KEY}
+    ) as started:
+        started.share(*CORE, "script")
+        yield started
+    erase_prefix(redis_server, prefix)
+
+
+@pytest.fixture
+def web(tmp_path):
+    files = {".gitignore": b"deps/\n", "web/a.txt": b"old\n", "web/key": KEY.encode()}
+    return repository(tmp_path / "repo", files) / "web"
+
+
+@pytest.fixture
+def convoy(fleet, web):
+    return lambda *arguments: fleet.end(Command(web, arguments, fleet.environment))
+
+
+def test_after_init_goals_are_enough_in_a_subfolder_with_uncommitted_changes(convoy, web):
+    commands = ("--prepare", "mkdir -p deps; echo made > deps/x", "--check", "cat deps/x b.txt")
+    convoy("init", "--agent", "script", "--budget", "0", "--parallel", "1", *commands).good()
+    (web / "a.txt").write_text("uncommitted\n")
+    status = git(web, "status", "--short")
+    # The second agent finds the file of the first only if it starts later.
+    goals = ("RUN cat a.txt deps/x > b.txt", "RUN cat b.txt > c.txt; true")
+    done = convoy("run", "--include-uncommitted", *goals).good()
+    assert "start in web/" in done.err
+    assert "preflight: the check fails before any change" in done.out
+    branch = convoy("jobs", "-o", "json").json()[0]["branch"]
+    assert git(web, "show", f"{branch}:web/c.txt") == "uncommitted\nmade"
+    assert git(web, "status", "--short") == status
+
+
+@pytest.mark.parametrize("option", ["--check", "--prepare"])
+def test_a_command_that_cannot_start_ends_the_job_before_any_agent(convoy, option):
+    job = convoy(
+        "run", "--agent", "script", option, "seq 9000; no-such-tool", "RUN touch b", "-o", "json"
+    ).json()
+    assert (job["status"], set(job["tasks"])) == ("failed", {"git", "runner"})
+    assert "CONVOY_SANDBOX_PATHS" in job["reason"]
+    assert "".join(f"{number}\n" for number in range(1, 9001)) in convoy("output", job["job_id"]).good().out
+
+
+def test_without_a_preflight_an_agent_can_write_the_check(convoy):
+    convoy(
+        "run", "--agent", "script", "--check", "sh new.sh", "--no-preflight", "RUN echo true > new.sh"
+    ).good()
+
+
+def test_output_larger_than_a_record_is_whole_and_without_secrets(convoy):
+    check = "cat key; echo; test -f b || seq -f %099.0f 90000"
+    job = convoy("run", "--agent", "script", "--check", check, "RUN touch b", "-o", "json").good().json()
+    printed = convoy("output", job["job_id"], "-o", "json").good().out
+    rounds = [json.loads(line) for line in printed.splitlines()]
+    assert [one["about"] for one in rounds] == ["preflight", "RUN touch b", "check"]
+    assert sum(line.isdigit() for line in rounds[0]["output"].splitlines()) == 90000
+    assert printed.count(KEY) == 0
+    assert convoy("output", "--task", rounds[2]["task_id"], "-o", "json").json() == rounds[2]

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.cli.starting_point import choose_ref, project_defau
 from codeconvoy.orchestrator.jobs.job_file import load, spec_of_goals
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.paths import check_workspace
 
 _PATH = re.compile(r"\S*\.(?:ya?ml|json)|[\w~./-]*[./][\w-]+", re.ASCII)
 
@@ -75,6 +76,8 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     if not (options.agent or defaults.agents):
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
     check_goals(goals)
+    if options.workspace:
+        check_workspace(options.workspace)
     start = starting_point(cache, include_uncommitted=options.include_uncommitted)
     chosen = defaults.moved(folder, start.path).overridden(
         agent=options.agent,

@@ -80,7 +80,12 @@ def choose_ref(
     Raises:
         BadInput: the changes can't be included.
     """
-    source = open_source(repository, ref, cache) if isinstance(locate(repository), Local) else None
+    try:
+        source = open_source(repository, ref, cache) if isinstance(locate(repository), Local) else None
+    except BadInput:
+        if include_uncommitted:
+            raise
+        return ref  # reported with the job's other mistakes, in their usual order
     if source is None or not source.repo.workdir or ref_tip(source, "HEAD") != source.commit:
         if include_uncommitted:
             reason = f"{ref!r} of {repository} is not checked out on this machine"

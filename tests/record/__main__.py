@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.record import scenario
+from tests.record import scenario, scenario_format_0
 from tests.record.released_fleet import KEY, ReleasedFleet, model
 from tests.support.llm_server import ModelServer
 from tests.support.recordings import Recording
@@ -13,6 +13,7 @@ from tests.support.services import kafka_for_tests, redis_for_tests
 
 
 def main(commit):
+    jobs = scenario_format_0 if commit == scenario_format_0.COMMIT else scenario
     recording = Recording(commit)
     recording.folder.mkdir(parents=True)  # a recording is never made again
     with (
@@ -24,9 +25,9 @@ def main(commit):
     ):
         source = subprocess.check_output(["git", "archive", "--prefix=source/codeconvoy/", commit])
         subprocess.run(["tar", "--extract", "-C", recording.home], input=source, check=True)
-        roles = scenario.roles(server.url)
-        with ReleasedFleet(kafka, redis_url, recording, roles, scenario.MODULE) as fleet:
-            scenario.play(fleet)
+        roles = jobs.roles(server.url)
+        with ReleasedFleet(kafka, redis_url, recording, roles, jobs.MODULE) as fleet:
+            jobs.play(fleet)
 
 
 if __name__ == "__main__":

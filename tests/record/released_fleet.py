@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 import threading
+from collections import defaultdict
 
 import pygit2
 
@@ -19,17 +20,22 @@ MODELS = {"left": "edit", "right": "edit", "late": "edit", "reviewer": "review",
 """Roles with their kinds. `late` has no worker before the data is saved."""
 TEXT = b"first = 1\n\n\nsecond = 2\n\n\nthird = 3\n"
 DAY = 86_400
+_in_step = defaultdict(dict)
 _both_asked = threading.Barrier(2, timeout=JOB_SECONDS)
 
 
-def model(asked):
+def model(asked, *, waits=True):
     """Follow a goal such as `Set first to 7`. With `in step`, wait for a second call, to cause a conflict."""
     goal = re.search(r"Set (\w+) to (\d+)( in step)?", asked.prompt)
     text = helpful("# improved")(asked)
     if goal and text.startswith("SUMMARY: append"):
-        if goal[3]:
+        goals, content = _in_step[asked.path], asked.files[asked.path]
+        is_rework = goal[0] in goals
+        if waits and goal[3] and not is_rework:
+            goals[goal[0]] = goal
             _both_asked.wait()
-        content = re.sub(rf"{goal[1]} = \d+", f"{goal[1]} = {goal[2]}", asked.files[asked.path])
+        for one in goals.values() if is_rework else [goal]:
+            content = re.sub(rf"{one[1]} = \d+", f"{one[1]} = {one[2]}", content)
         text = f"SUMMARY: Set {goal[1]}\n{asked.path}\n<<<<<<< WHOLE\n{content}\n>>>>>>> WHOLE\n"
     return Said(text, usage=(3_000, 1_000, 100))
 

@@ -6,9 +6,10 @@ git starts it for every file that it merges. So it imports neither the other com
 import os
 import sys
 from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.resolution.standalone import MergeResult, merge_files, whole_sides
 
@@ -66,4 +67,14 @@ def parse(arguments: Sequence[str]) -> Namespace:
     parser.add_argument("theirs", type=Path, help="the other side")
     parser.add_argument("--path", default="", help="the file's path: its ending says how it is checked")
     parser.add_argument("--output", type=Path, help="write there instead of to stdout")
-    return parser.parse_args(arguments)
+    return parser.parse_args(list(_with_path_joined(arguments)))
+
+
+def _with_path_joined(arguments: Sequence[str]) -> Iterator[str]:
+    """Turn `--path NAME` into `--path=NAME`: argparse would take a name with a leading dash for an option."""
+    words = iter(arguments)
+    for word in words:
+        name = next(words, None) if word == "--path" else None
+        if name is not None and name.startswith("-"):
+            warn_deprecated("convoy merge --path -NAME")
+        yield word if name is None else f"{word}={name}"

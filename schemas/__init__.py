@@ -2,3 +2,7 @@
 
 Imports nothing else of codeconvoy and does no IO.
 """
+
+from codeconvoy.schemas.deprecated.modules import find_moved_modules
+
+find_moved_modules()

@@ -12,7 +12,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.events import Strategy, Tried, Usage
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.results import Result
 
@@ -177,6 +177,58 @@ class JobFinished(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     commit: str = ""
 
 
+class JobRestored(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobRestored"):
+    """A job that has ended in an earlier format is migrated. Its tasks and model calls follow."""
+
+    spec: JobSpec
+    status: JobStatus
+    reason: str
+    submitted_at: int
+    changes: tuple[int, ...] = ()
+    """The numbers of its changes in the workspace."""
+    conflicts: int = 0
+    resolved: tuple[Strategy, ...] = ()
+    """The strategy of each conflict that was resolved."""
+
+
+class WorkKind(StrEnum):
+    """What a restored task was to do."""
+
+    IMPORT = "import"
+    PLAN = "plan"
+    EDIT = "edit"
+    REVIEW = "review"
+    TEST = "test"
+    RUN = "run"
+    REVERT = "revert"
+    CHECK = "check"
+    PUBLISH = "publish"
+
+
+class WorkProgress(StrEnum):
+    """How far a restored task or its unit came."""
+
+    DONE = "done"
+    FAILED = "failed"
+    UNFINISHED = "unfinished"
+
+
+class TaskRestored(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TaskRestored"):
+    """A task of a restored job, as its last round left it."""
+
+    task_id: str
+    kind: WorkKind
+    spec: TaskSpec
+    round: int = 1
+    progress: WorkProgress = WorkProgress.DONE
+    reason: str = ""
+    result: Result | None = None
+    changed: tuple[str, ...] = ()
+    unit: str = ""
+    """Empty for the job's own tasks."""
+    unit_progress: WorkProgress = WorkProgress.DONE
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -189,6 +241,8 @@ FactPayload = (
     | CallBegun
     | CallEnded
     | TaskDelayed
+    | JobRestored
+    | TaskRestored
 )
 
 

@@ -32,17 +32,20 @@ from codeconvoy.schemas.job_facts import (
     FactPayload,
     JobFact,
     JobFinished,
+    JobRestored,
     JobStatus,
     JobSubmitted,
     MergeBegun,
     RoundAnswered,
     TaskDelayed,
     TaskDispatched,
+    TaskRestored,
 )
 from codeconvoy.schemas.job_parallel import limit_agents
 from codeconvoy.schemas.job_plan import field_of, on_imported, on_planned, on_preflight, on_submitted
 from codeconvoy.schemas.job_preflight import is_preflight
 from codeconvoy.schemas.job_replies import on_submission, refuse, reply
+from codeconvoy.schemas.job_restore import on_restored
 from codeconvoy.schemas.job_stages import advance
 from codeconvoy.schemas.job_state import Happening, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_step import Command, Step, more, strategies_for
@@ -88,6 +91,8 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
         on_submission(step, payload)
         if job.spec is None and not job.ended:
             on_submitted(step, payload, fact.timestamp)
+    elif isinstance(payload, JobRestored | TaskRestored):
+        on_restored(step, payload)
     elif job.ended:
         pass
     elif isinstance(payload, JobFinished):

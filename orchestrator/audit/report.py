@@ -1,6 +1,7 @@
 """The outcome of an audit: what was read, and what is not as `proposals` says."""
 
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
@@ -68,6 +69,12 @@ class Report:
         self.found[check] += 1
         if len(self.kept) < MAX_KEPT:
             self.kept.append(Difference(check, where, what))
+
+    def ignore(self, names: Collection[str]) -> None:
+        """Drop the listed differences that are about these workspaces and jobs."""
+        dropped = [one for one in self.kept if one.where.removeprefix("job ").partition(":")[0] in names]
+        self.found -= Counter(one.check for one in dropped)
+        self.kept = [one for one in self.kept if one not in dropped]
 
     def as_json(self) -> dict[str, Any]:
         """The report as plain values."""

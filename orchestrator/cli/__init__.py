@@ -10,6 +10,7 @@ import logging
 import os
 import sys
 import traceback
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from importlib import import_module
 from typing import Annotated
@@ -38,6 +39,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "acl": ("acl",),
     "dlq": ("dlq",),
     "rebuild": ("rebuild",),
+    "migrate": ("migrate",),
     "forget": ("forget",),
     "shell": ("shell",),
     "merge": ("merge",),
@@ -126,6 +128,8 @@ def set_up_output() -> None:
     # If the broker is unavailable, the error that is raised has the reason. The processes of a fleet,
     # which have a log, turn the client's messages on again.
     kafka_client().setLevel(logging.CRITICAL)
+    if not sys.warnoptions:  # Python would hide that a plug-in imports a module by its old name
+        warnings.filterwarnings("default", r"codeconvoy\.", DeprecationWarning)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             # A path or a model's reply may have characters that the terminal's encoding lacks.

@@ -1,5 +1,7 @@
 """`convoy audit`: compares everything with the log of proposals."""
 
+from typing import Annotated
+
 import typer
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeElapsedColumn
 from rich.table import Table
@@ -16,13 +18,18 @@ from codeconvoy.orchestrator.cli.common import (
     stdout,
     with_fleet,
 )
+from codeconvoy.orchestrator.cli.jobs import find_job, given_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas.deprecated.notices import warn_deprecated
 
 SHOWN = 20
 """Differences that are listed."""
 
 
-def audit_command(output: OutputOption = Output.TEXT) -> None:
+def audit_command(
+    job: Annotated[str | None, typer.Argument(hidden=True, callback=given_job)] = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
     """Check that no work was lost.
 
     All files, events, jobs and commits are compared with the log of proposals. The fleet can keep running.
@@ -36,12 +43,15 @@ def audit_command(output: OutputOption = Output.TEXT) -> None:
     """
 
     async def work(fleet: Fleet) -> Report:
+        others = set() if job is None else await _others_than(fleet, job)
         columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), TimeElapsedColumn())
         with Progress(*columns, console=stderr(), transient=True, disable=not stderr().is_terminal) as bar:
             shown = bar.add_task("Reading the logs", total=None)
-            return await audit(
+            report = await audit(
                 sources_of(fleet), lambda passed, total: bar.update(shown, completed=passed, total=total)
             )
+        report.ignore(others)
+        return report
 
     report = with_fleet(work)
     if output is Output.JSON:
@@ -49,6 +59,14 @@ def audit_command(output: OutputOption = Output.TEXT) -> None:
     else:
         show(report)
     raise typer.Exit(0 if report.clean else 1)
+
+
+async def _others_than(fleet: Fleet, wanted: str) -> set[str]:
+    """Return the jobs and workspaces that the audit of one job is not about."""
+    warn_deprecated("convoy audit JOB")
+    job = await find_job(fleet.jobs(), wanted)
+    known = {*await fleet.workspaces().names(), *(one.job_id for one in await fleet.jobs().jobs())}
+    return known - {job.job_id, job.spec.workspace if job.spec else ""}
 
 
 def sources_of(fleet: Fleet) -> Sources:

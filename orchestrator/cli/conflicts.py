@@ -54,6 +54,9 @@ ConflictArgument = Annotated[
         callback=not_empty("CONFLICT", "`convoy conflicts list` shows files and tasks"),
     ),
 ]
+OnlyIn = Annotated[
+    str | None, typer.Option("-w", "--workspace", metavar="NAME", help="Look only in this workspace.")
+]
 FILES_SHOWN = 3
 T = TypeVar("T")
 
@@ -106,7 +109,7 @@ def conflict_json(conflict: OpenConflict) -> dict[str, Any]:
     return {name: getattr(conflict, name) for name in names}
 
 
-def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT) -> None:
+def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspace: OnlyIn = None) -> None:
     """Show a conflict: what both sides have changed.
 
     ```sh
@@ -117,7 +120,7 @@ def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT) -> None
     async def work(fleet: Fleet, parts: WorkerParts, opened: Opened) -> Opened:
         return opened
 
-    opened = _with_conflict(conflict, work)
+    opened = _with_conflict(conflict, workspace, work)
     clashes = opened.merged.clashes
     if output is Output.JSON:
         files = [
@@ -186,6 +189,7 @@ def resolve(
             "environment; take MERGED if it exits with 0."
         ),
     ] = "",
+    workspace: OnlyIn = None,
     force: Annotated[bool, typer.Option("--force", help="Accept a result that doesn't parse.")] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -214,7 +218,7 @@ def resolve(
         answer = await propose(fleet, parts, opened.conflict, signed)
         return answer, await publish_commit(fleet, opened.conflict, answer)
 
-    answer, published = _with_conflict(conflict, work)
+    answer, published = _with_conflict(conflict, workspace, work)
     if output is Output.JSON:
         values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
         print_json(values | {"published": published})
@@ -226,11 +230,14 @@ def resolve(
     raise typer.Exit(0 if answer.kind is AnswerKind.LANDED else 1)
 
 
-def _with_conflict(wanted: str, work: Callable[[Fleet, WorkerParts, Opened], Awaitable[T]]) -> T:
+def _with_conflict(
+    wanted: str, workspace: str | None, work: Callable[[Fleet, WorkerParts, Opened], Awaitable[T]]
+) -> T:
     """Find a conflict, read it, and do something with it."""
 
     async def run(fleet: Fleet) -> T:
-        chosen = pick(await open_conflicts(fleet), wanted)
+        found = [one for one in await open_conflicts(fleet) if workspace in (None, one.workspace)]
+        chosen = pick(found, wanted)
         parts = WorkerParts.of(fleet, f"client/{user_name()}")
         return await work(fleet, parts, await open_up(reader_of(fleet), parts, chosen))
 

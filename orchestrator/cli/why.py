@@ -1,6 +1,7 @@
 """`convoy why`: from a line to the change, task, agent, job and prompt that it comes from."""
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
@@ -26,9 +27,11 @@ from codeconvoy.orchestrator.cli.inspect import (
 )
 from codeconvoy.orchestrator.cli.tasks import cost_of, turn_json, turn_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.history.branches import change_on_branch
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.history.history import Causes, causes_of, change_at, locate
 from codeconvoy.orchestrator.jobs.job_results import goal_of
+from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event
 from codeconvoy.workers.projection.protocol import Change
@@ -42,6 +45,8 @@ def why(
         bool, typer.Option("--prompt", help="Show prompts and replies, while they are kept.")
     ] = False,
     output: OutputOption = Output.TEXT,
+    branch: Annotated[str | None, typer.Option(hidden=True)] = None,
+    repository: Annotated[Path, typer.Option(hidden=True)] = Path(),
 ) -> None:
     """Show who wrote a line: agent, task, job, prompt and cost.
 
@@ -53,10 +58,16 @@ def why(
     name, _, number = where.rpartition(":")
     if not name or not number.isdecimal():
         raise BadInput("FILE:LINE", f"{where!a} names no line", "Write src/app.py:42")
+    if branch is not None:
+        if at is not None:
+            raise BadInput("--branch", "--at is given, too", "Give one of them")
+        warn_deprecated("convoy why --branch")
 
     async def work(fleet: Fleet) -> tuple[Causes, Sequence[ModelCall]]:
         place, path = await locate(fleet.workspaces(), workspace, name)
         moment = await change_at(fleet.workspaces(), place, at)
+        if branch is not None:
+            moment = await change_on_branch(fleet, place, path, repository, branch)
         found = await causes_of(fleet, reader_of(fleet), place, path, int(number), moment)
         turns = await turns_of(fleet.prompts(), place, found.change.task_id)
         return found, [turn for turn in turns if turn.call.round == found.change.round]

@@ -18,6 +18,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.accounts import accounts_of, with_accounts
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.fleet import Fleet, wrong_partitions
+from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
@@ -194,12 +195,14 @@ async def check_partitions(bus: Bus, topics: Topics) -> None:
     looked for where it is not, and found to be absent. Topics that do not exist yet are no fault.
 
     Raises:
-        BadInput: a topic has another count.
+        BadInput: a topic has another count, or needs a migration.
         Unavailable: the broker can't be reached.
     """
     counts = await bus.partition_counts([item.name for item in topics.settings(())])
     if (wrong := wrong_partitions(topics, counts)) is not None:
         raise wrong
+    if topics.proposals not in counts:
+        await refuse_old_format(bus, topics, Codec.create())
 
 
 @asynccontextmanager

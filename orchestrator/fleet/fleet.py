@@ -7,6 +7,7 @@ from pathlib import Path
 
 from redis.asyncio import Redis
 
+from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
 from codeconvoy.orchestrator.fleet.settings import SandboxSettings
 from codeconvoy.schemas.codec import Codec
 from codeconvoy.schemas.errors import BadInput
@@ -105,7 +106,7 @@ class Fleet:
             names: only these topics; None: all.
 
         Raises:
-            BadInput: a topic has another partition count than the settings say.
+            BadInput: a topic has another partition count than the settings say, or needs a migration.
             Unavailable: the broker can't be reached, or one is missing and this user may not create it.
         """
         settings = {
@@ -113,6 +114,8 @@ class Fleet:
             for item in self.topics.settings(self.all_roles())
             if names is None or item.name in names
         }
+        if self.topics.jobs in settings:
+            await refuse_old_format(self.bus, self.topics, self.codec)
         await self.bus.create_topics(settings, self.topics.partitions)
         counts = await self.bus.partition_counts(list(settings))
         if (wrong := wrong_partitions(self.topics, counts)) is not None:

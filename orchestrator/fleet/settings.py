@@ -14,6 +14,7 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, SecretStr, ValidationError
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
+from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
@@ -24,6 +25,7 @@ from codeconvoy.workers.toolchains.mirrors import Origin
 
 ENV_PREFIX = "CONVOY_"
 DATA_NAME = ".convoy"
+PREFIX_PATTERN = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}"
 MAX_PARTITIONS = 1_000
 MAX_KEEP_SECONDS = 10 * 366 * 24 * 3_600
 MAX_KEEP_MEGABYTES = 1_000_000
@@ -108,7 +110,7 @@ class Settings(BaseSettings):
     """More librdkafka options as a JSON object, passed through: SASL and TLS."""
     redis: str = Field("", repr=False)
     """URL, redis[s]://[[user]:password@]HOST:PORT/DB; empty: `convoy up` finds or starts one."""
-    prefix: Annotated[str, Field(pattern=r"\A[A-Za-z0-9][A-Za-z0-9._-]{0,99}\z")] = DEFAULT_PREFIX
+    prefix: Annotated[str, Field(pattern=rf"\A{PREFIX_PATTERN}\z")] = DEFAULT_PREFIX
     """Begins the names of all topics, groups and Redis keys."""
     partitions: Annotated[int, Field(ge=1, le=MAX_PARTITIONS)] = DEFAULT_PARTITIONS
     """Of every topic, fixed when they are created."""
@@ -203,7 +205,9 @@ def load_settings(**given: object) -> Settings:
             which may be a secret, is not shown.
     """
     try:
-        return Settings(**given)  # type: ignore[arg-type]
+        settings = Settings(**given)  # type: ignore[arg-type]
+        prefix = migrated_prefixes(settings.data, settings.kafka).get(settings.prefix)
+        return settings.model_copy(update={"prefix": prefix}) if prefix else settings
     except ValidationError as error:
         first = error.errors(include_input=False, include_url=False)[0]
         name = str(first["loc"][0])

@@ -13,6 +13,8 @@ import msgspec
 import yaml
 from msgspec import inspect
 
+from codeconvoy.schemas.deprecated.job_fields import current_fields
+from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
@@ -58,7 +60,9 @@ def as_spec(raw: object) -> JobSpec:
     """
     if not isinstance(raw, dict):
         raise BadInput("job", "it is not a mapping of fields to values", "Begin with `repository`")
-    checked: dict[str, Any] = _checked(raw, "")
+    checked, deprecated = current_fields(_checked(raw, ""))
+    for name in deprecated:
+        warn_deprecated(name)
     try:
         return msgspec.convert(checked, JobSpec)
     except msgspec.ValidationError as error:

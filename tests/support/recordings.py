@@ -8,6 +8,7 @@ import gzip
 import json
 import os
 import shutil
+import signal
 import subprocess
 import time
 from contextlib import closing, contextmanager, suppress
@@ -18,6 +19,7 @@ import redis
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from codeconvoy.workers.bus.kafka.producer import KafkaProducer
 from tests.support.command_line import run_command_line
 from tests.support.fleets import PARTITIONS, READY_SECONDS
 
@@ -158,6 +160,21 @@ def run_with_clock(shift):
     """Run `convoy` with a clock that is shifted by so many nanoseconds."""
     real = time.time_ns
     time.time_ns = lambda: real() + shift
+    run_command_line()
+
+
+def run_until_second_write():
+    """Run `convoy`, and kill it when half of its second batch of records is written."""
+    write, batches = KafkaProducer.write, []
+
+    async def write_or_die(producer, records):
+        batches.append(records)
+        if len(batches) == 2:
+            await write(producer, records[: len(records) // 2])
+            os.kill(os.getpid(), signal.SIGKILL)
+        await write(producer, records)
+
+    KafkaProducer.write = write_or_die
     run_command_line()
 
 

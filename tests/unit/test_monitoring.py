@@ -84,7 +84,9 @@ def test_the_names_follow_prometheus_conventions(exposed: str) -> None:
 
 def test_the_page_lists_every_metric(exposed: str) -> None:
     listed = re.findall(r"^\| `(convoy_\w+)` ", PAGE.read_text(), re.MULTILINE)
-    assert sorted(listed) == sorted(known(exposed))
+    deprecated = set(re.findall(r"^# HELP (\w+) Deprecated", exposed, re.MULTILINE))
+    assert sorted(listed) == sorted(known(exposed) - deprecated)
+    assert deprecated <= names_in((ROOT / "docs" / "upgrading.md").read_text())
 
 
 def queries() -> Iterator[str]:

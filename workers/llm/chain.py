@@ -236,6 +236,7 @@ class Chain:
         """Say once when Redis goes, and once when it comes."""
         if shared != self._is_shared:
             self._is_shared = shared
+            self.metrics.shared.set(shared)
             if shared:
                 logger.warning("breakers and rates are the fleet's again")
             else:

@@ -68,6 +68,12 @@ class ModelMetrics:
             ["provider", "state"],
             registry=registry,
         )
+        self.shared = Gauge(
+            "convoy_shared_limits",
+            "1 while circuit breakers and rate limits are shared through Redis, 0 while they are local",
+            registry=registry,
+        )
+        self.shared.set(1)
         self.moved = MovedCalls(registry)
 
     def saw(self, prompt: Prompt) -> None:

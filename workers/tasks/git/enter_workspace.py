@@ -101,7 +101,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
     """Write the tree that the workspace begins with. If another job is first, its workspace counts."""
     await asyncio.to_thread(_check_new_branch, source, name, base)
     files = await asyncio.to_thread(files_of, source.repo, base.commit)
-    parts = list(_listed_parts(files))
+    parts = list(listed_parts(files))
     for number, part in enumerate(parts):
         opened = WorkspaceOpened(
             repository=base.repository,
@@ -130,7 +130,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
     return view
 
 
-def _listed_parts(files: Files) -> Iterator[tuple[Listed, ...]]:
+def listed_parts(files: Files) -> Iterator[tuple[Listed, ...]]:
     """The base tree in parts that fit into records. Names that are not UTF-8 stay in git alone."""
     part: list[Listed] = []
     size = 0

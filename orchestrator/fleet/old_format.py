@@ -1,0 +1,79 @@
+"""Recognises topics that need `convoy migrate`, and remembers the prefix that they were migrated to."""
+
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.errors import BadInput, BusError, Flaw, Undecodable
+from codeconvoy.schemas.job_facts import JobFact
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.bus.protocol import Bus, TopicPartition
+
+_FILE = "migrated.json"
+_OLD_FINGERPRINTS = ("0b9e2852f106d8c7", "803a3b0274b6a897")
+"""Those of the job facts of format 0."""
+_READ_SECONDS = 5.0
+
+
+async def refuse_old_format(bus: Bus, topics: Topics, codec: Codec) -> None:
+    """Refuse topics that hold jobs in format 0.
+
+    That format had no proposals. Topics that have some stay usable: a later version has stored work there.
+
+    Raises:
+        BadInput: names `convoy migrate`.
+    """
+    counts = await bus.partition_counts([topics.jobs, topics.proposals])
+    if topics.jobs not in counts:
+        return
+    reader = bus.reader()
+    try:
+        ends = await reader.ends([TopicPartition(topic, n) for topic in counts for n in range(counts[topic])])
+        written = [at for at, end in ends.items() if end]
+        if any(at.topic == topics.proposals for at in written):
+            return
+        for at in written:
+            if any(_is_old(codec, record.value) for record in await reader.read(at, 0, 1, _READ_SECONDS)):
+                reason = f"the topics of {topics.prefix!r} hold data in the format of an earlier version"
+                remedy = "Run `convoy migrate`. If you have, set CONVOY_PREFIX to the prefix that it printed"
+                raise BadInput("CONVOY_PREFIX", reason, remedy)
+    except BusError:
+        return  # a worker need not have the right to read jobs; orchestrator and projector have it
+    finally:
+        await reader.close()
+
+
+def _is_old(codec: Codec, value: bytes) -> bool:
+    try:
+        codec.decode(value, JobFact)
+    except Undecodable as error:
+        is_from_registry = value[:1] == b"\0" and error.flaw is Flaw.UNKNOWN_SCHEMA
+        return is_from_registry or value[2:10].hex() in _OLD_FINGERPRINTS
+    return False
+
+
+def migrated_prefixes(data: Path, kafka: str) -> dict[str, str]:
+    """Return the new prefix of each old one. `kafka` is the setting: empty for a local broker.
+
+    Raises:
+        BadInput: the file that lists them is damaged.
+    """
+    return _read(data).get(kafka, {})
+
+
+def remember_migration(data: Path, kafka: str, old: str, new: str) -> None:
+    """Make the commands that use this directory and broker take the new prefix for the old one."""
+    known, partial = _read(data), data / f".{_FILE}"
+    known.setdefault(kafka, {})[old] = new
+    partial.write_bytes(msgspec.json.encode(known))
+    partial.replace(data / _FILE)
+
+
+def _read(data: Path) -> dict[str, dict[str, str]]:
+    try:
+        return msgspec.json.decode((data / _FILE).read_bytes(), type=dict[str, dict[str, str]])
+    except OSError:  # without the new prefix, the old topics are refused
+        return {}
+    except msgspec.DecodeError as error:
+        raise BadInput(str(data / _FILE), str(error), "Remove it, and run `convoy migrate` again") from error

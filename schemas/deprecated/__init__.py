@@ -1,0 +1,1 @@
+"""Keeps the names of earlier versions working: modules, job fields, options and metrics."""

@@ -1,0 +1,88 @@
+"""The job fields, options, metrics and imports of f9bd88a work, each with a notice."""
+
+import json
+import subprocess
+import sys
+from importlib import import_module
+
+import pytest
+from prometheus_client import CollectorRegistry, generate_latest
+
+from codeconvoy.orchestrator import merge_command
+from codeconvoy.orchestrator.audit.report import Check, Report
+from codeconvoy.orchestrator.jobs.job_json import parse_json
+from codeconvoy.orchestrator.jobs.job_yaml import parse
+from codeconvoy.schemas.deprecated.modules import MOVED
+from codeconvoy.workers.engine.metrics import EngineMetrics, Families
+from codeconvoy.workers.llm.metrics import ModelMetrics
+
+PLUG_IN = """
+from codeconvoy.workers.roles.role import *
+from codeconvoy.workers.roles import validators
+from codeconvoy.schemas import roles
+Agent, Answer, Context, Edits, FileEdit, Former, Intent, Merge, NextProvider, Plan, RoleKind
+assert Role is roles.Role and validators.Validator
+context = Context(None, Version("a.py", "an event", b"text", True))
+assert (context.file.content, context.file.executable) == (b"text", True)
+assert validators.gives_reasons(context, Vote(False))
+"""
+
+
+@pytest.mark.parametrize("read", [parse, parse_json])
+@pytest.mark.parametrize(
+    ("name", "value"), [("together", True), ("unsandboxed", True), ("on_move", "repair")]
+)
+def test_old_job_fields_give_the_same_job_as_none(read, name, value, caplog):
+    job = {"repository": "/project", "goal": "Tidy", "files": ["*.py"]}
+    assert read(json.dumps(job | {name: value}).encode()) == read(json.dumps(job).encode())
+    [notice] = caplog.messages
+    assert notice.startswith(f"`{name}") and "is deprecated" in notice
+
+
+@pytest.mark.parametrize("name", ["-a.py", "--output", "--path", "-h", "a.py"])
+def test_the_old_merge_driver_takes_any_name(name, caplog):
+    given = merge_command.parse(["base", "ours", "theirs", "--path", name, "--output", "ours"])
+    assert (given.path, given.output.name) == (name, "ours")
+    assert ("--path=%P" in caplog.text) == name.startswith("-")
+
+
+def test_an_old_plug_in_runs_and_is_shown_its_line():
+    done = subprocess.run([sys.executable, "-c", PLUG_IN], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    assert "<string>:2: DeprecationWarning: codeconvoy.workers.roles.role is deprecated" in done.stderr
+
+
+@pytest.mark.parametrize("old", MOVED)
+def test_each_moved_module_has_the_names_of_its_successor(old):
+    sys.modules.pop(f"codeconvoy.{old}", None)
+    with pytest.warns(DeprecationWarning, match=MOVED[old][0]):
+        module = import_module(f"codeconvoy.{old}")
+    successor = vars(import_module(f"codeconvoy.{MOVED[old][0]}"))
+    assert all(getattr(module, name) is value for name, value in successor.items() if name[0] != "_")
+
+
+def test_old_metrics_follow_their_successors():
+    registry = CollectorRegistry()
+    engine = EngineMetrics(Families(registry), "isort")
+    engine.show_agents(working=4, waiting=2, stuck=1)
+    engine.lag.set(9)
+    ModelMetrics(registry).moved.wasted("editor", 700)
+    assert set(generate_latest(registry).decode().splitlines()) >= {
+        "# HELP convoy_queued Deprecated: use convoy_agents",
+        'convoy_in_flight{service="isort"} 4.0',
+        'convoy_queued{service="isort"} 3.0',
+        'convoy_blocked_keys{service="isort"} 1.0',
+        'convoy_lag{service="isort"} 9.0',
+        'convoy_moved_tokens_total{role="editor",what="wasted"} 700.0',
+        "convoy_shared_limits 1.0",
+    }
+
+
+def test_the_audit_of_a_job_ignores_other_jobs_and_workspaces():
+    report = Report()
+    for where in ("theirs", "theirs:a.py", "job 2", "2", "ours:a.py"):
+        report.add(Check.LOST, where, "gone")
+    report.ignore({"theirs", "2"})
+    assert [one.where for one in report.kept] == ["ours:a.py"] and not report.clean
+    report.ignore({"ours"})
+    assert report.clean

@@ -124,10 +124,10 @@ def stored_fleet(*, writes: bool = False) -> Iterator[None]:
     """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
 
     Args:
-        writes: the command needs its records to be decided and published, not only the projection.
+        writes: the command needs jobs to advance and branches to be published.
     """
     settings = load_settings()
-    components = (*FOLDS, *SERVICE_ROLES) if writes else ("projector",)
+    components = (*FOLDS, *SERVICE_ROLES) if writes else ("projector", "detector")
     with lease(settings, components, print_note) if has_history(settings) else nullcontext():
         yield
 

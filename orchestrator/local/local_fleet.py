@@ -31,6 +31,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.bus.protocol import TopicPartition
+from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.projection.job_projector import JOBS
 from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
@@ -188,8 +189,8 @@ async def wait_for_leaders(fleet: Fleet) -> None:
 
 
 async def is_projected(fleet: Fleet) -> bool:
-    """Whether the projector has folded the logs into Redis. Until then, lists of jobs would be incomplete."""
-    for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS)):
+    """Whether the logs have been folded into Redis. Until then, lists of jobs would be incomplete."""
+    for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS, DETECTOR)):
         for partition in range(fleet.topics.partitions):
             if (await store.load(partition, (LIVE,))).fields[0] is None:
                 return False

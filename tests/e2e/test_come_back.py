@@ -104,7 +104,9 @@ def test_ctrl_c_publishes_and_the_printed_command_continues(user):
 
     user.run(*stopped.stderr.rpartition("convoy ")[2].split())
     assert user.published() == {"one.txt", "two.txt"}
+    audit = user.start("audit")  # only one of the two starts the fleet
     assert "echo 1 > one.txt" in user.run("why", "one.txt:1").stdout
+    assert "Clean" in audit.end().stdout
     assert not user.has_fleet() and len(user.mirror.requests) == len(user.mirror.files)
 
 

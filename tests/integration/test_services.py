@@ -38,7 +38,7 @@ IMPORTS = (
 
 
 def places(data: Path) -> ServicePaths:
-    return ServicePaths(data, jar_cache(), Path(__file__).parents[2] / "deploy" / "compose.yaml")
+    return ServicePaths(data, jar_cache())
 
 
 def test_the_embedded_broker_commits_offsets_and_outputs(tmp_path: Path) -> None:
@@ -94,7 +94,7 @@ def test_a_real_broker_is_started_and_survives_a_kill(tmp_path: Path) -> None:
         return found
 
     try:
-        assert chosen.kind in ("docker", "local")
+        assert chosen.kind == "local"
         asyncio.run(write())
         if isinstance(chosen.service, LocalKafka):
             admin = BrokerAdmin(settings, 1.0)

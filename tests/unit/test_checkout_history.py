@@ -9,6 +9,7 @@ import pytest
 
 from codeconvoy.workers.checkouts.snapshots import read_commit
 from codeconvoy.workers.git import history
+from codeconvoy.workers.tasks.coding_agent_drafts import left_out_patches
 from tests.support.checkout_world import CheckoutWorld, collect, edits, move, shell
 from tests.support.git_repos import commit, git, repository
 
@@ -94,7 +95,7 @@ def test_later_commits_and_tags_of_people_appear(repo, tmp_path):
 def test_a_running_checkout_keeps_its_store_when_other_workspaces_are_read(repo, tmp_path):
     place = CheckoutWorld(tmp_path, repo)
     checkout = place.open()
-    place.checkouts._snapshots._known.clear()
+    place.checkouts.snapshots._known.clear()
     place.world.edit({"a": b"new\n"})
     move(checkout, 1)
     assert git(checkout.path, "show", "HEAD:a") == "new"
@@ -138,6 +139,8 @@ def test_a_checkout_waits_while_its_program_looks_at_an_old_commit(repo, tmp_pat
     place.world.edit({"d/b": b"theirs\n"})
     git(checkout.path, "checkout", "v1.0")
     assert move(checkout, 1).snapshot == 0
+    (named,) = left_out_patches(checkout, collect(checkout).left_out, 1000)
+    assert (named.path, named.patch) == (".git/HEAD", b"")
     shell(checkout.path, "git checkout --force main; git gc")
     assert move(checkout, 1).snapshot == 1
     assert (edits(checkout), git(checkout.path, "status", "--short")) == ({}, "")

@@ -21,8 +21,8 @@ from codeconvoy.workers.checkouts.blob_reader import BlobReader
 from codeconvoy.workers.checkouts.git_directory import (
     IndexChanges,
     current_branch,
+    detached_at,
     index_of,
-    is_looking_back,
     make_submodule,
     move_repository,
 )
@@ -172,7 +172,7 @@ class Checkout:
         """
         with Directory(self.path) as directory:
             # The old files would be taken for edits, and the way back would drop the changes of others.
-            if not with_markers and is_looking_back(directory, self._tree.history, self._commit):
+            if not with_markers and detached_at(directory, self._tree.history):
                 return Moved(self.snapshot)
         for _ in range(_ATTEMPTS):
             moved = await self._try_to_move(number, with_markers=with_markers)
@@ -275,8 +275,19 @@ class Checkout:
                 if path not in edited and not self._tree.obstacle(path)
             },
             searched=frozenset(self._reads.searched - reads.keys() - edited),
-            left_out=made.left_out,
+            left_out={**made.left_out, **self._unusable_git_state()},
         )
+
+    def _unusable_git_state(self) -> dict[str, str]:
+        """Name what a program has done in `.git` that keeps its files from being its whole work."""
+        found = {
+            path: f"only a person can move the submodule to commit {commit}"
+            for path, commit in self._index.moved_submodules().items()
+        }
+        with Directory(self.path) as directory:
+            if detached_at(directory, self._tree.history) not in ("", self._commit):
+                found[".git/HEAD"] = "it is detached at an older commit, which would undo all later ones"
+        return found
 
     def _edits(self, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> _Edits:
         """The files that differ from the snapshot."""
@@ -325,8 +336,6 @@ class Checkout:
         edits += [
             FileChange(path, self._tree.files[path], None, None) for path in sorted(gone - left_out.keys())
         ]
-        for path, commit in self._index.moved_submodules().items():
-            left_out[path] = f"only a person can move the submodule to commit {commit}"
         return _Edits(tuple(edits), left_out, conflicts, written)
 
     def _known_length(self, path: str, known: Entry | None) -> int:

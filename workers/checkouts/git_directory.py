@@ -93,10 +93,10 @@ def make_submodule(
     directory.write(f"{path}/.git", os.fsencode(f"gitdir: {root}{submodule.git_directory}\n"))
 
 
-def is_looking_back(directory: Directory, history: History, commit: str) -> bool:
-    """Whether a program has checked out an earlier commit than `commit`, as `git bisect` does."""
+def detached_at(directory: Directory, history: History) -> str:
+    """Return the commit of the history that HEAD is detached at, as during `git bisect`; else empty."""
     head = _commit_at(directory, ".git/HEAD")
-    return head != commit and _COMMIT.fullmatch(head) is not None and head in history.store.repo
+    return head if _COMMIT.fullmatch(head) and head in history.store.repo else ""
 
 
 def current_branch(directory: Directory) -> tuple[str, str]:

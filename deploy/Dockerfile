@@ -14,7 +14,7 @@ RUN /opt/codeconvoy/bin/pip install --no-deps --no-build-isolation --no-index .
 FROM python:3.11-slim
 # bubblewrap walls off the tests that agents wrote; git and ssh reach remote repositories.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends bubblewrap git openssh-client \
+    && apt-get install -y --no-install-recommends bubblewrap git git-lfs openssh-client \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --create-home --uid 1000 convoy \
     && chmod 755 /home/convoy \

@@ -69,6 +69,12 @@ def _check_shown_path(given: str) -> str:
     return path
 
 
+def _check_host(host: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", host):
+        raise ValueError("each entry must be a host name, without scheme, port or path")
+    return host.lower()
+
+
 def _check_url(url: str) -> str:
     try:
         Origin.of(url)
@@ -79,6 +85,7 @@ def _check_url(url: str) -> str:
 
 _ShownPath = Annotated[str, AfterValidator(_check_shown_path)]
 _Variable = Annotated[str, Field(pattern=r"\A[A-Za-z_]\w*(=.*)?\z")]
+_Host = Annotated[str, AfterValidator(_check_host)]
 _Url = Annotated[str, AfterValidator(_check_url)]
 
 
@@ -90,6 +97,7 @@ class SandboxSettings:
     variables: tuple[str, ...] = ()
     mirrors: tuple[str, ...] = ()
     prepared_megabytes: int = PREPARED_MEGABYTES
+    submodule_hosts: tuple[str, ...] = ()
 
 
 class Settings(BaseSettings):
@@ -145,6 +153,8 @@ class Settings(BaseSettings):
     """Further package repositories that `prepare` may reach. A login in a URL stays with the worker."""
     prepared_megabytes: Annotated[int, Field(ge=1)] = PREPARED_MEGABYTES
     """The size limit of all stored results of `prepare`. The least recently used are removed first."""
+    submodule_hosts: Annotated[tuple[_Host, ...], NoDecode, _split_at(", ")] = ()
+    """The hosts from which submodules may be fetched, with the worker's git credentials."""
     own_machine: bool = False
     """The worker runs on its user's own machine, and follows that user's personal settings."""
     git_name: str = ""
@@ -184,7 +194,11 @@ class Settings(BaseSettings):
     def sandbox(self) -> SandboxSettings:
         """The settings for sandboxes."""
         return SandboxSettings(
-            self.sandbox_paths, self.sandbox_variables, self.sandbox_mirrors, self.prepared_megabytes
+            self.sandbox_paths,
+            self.sandbox_variables,
+            self.sandbox_mirrors,
+            self.prepared_megabytes,
+            self.submodule_hosts,
         )
 
     @property

@@ -111,7 +111,7 @@ class WorkerParts:
     @property
     def files(self) -> FileReader:
         """Reads snapshots."""
-        return FileReader(self.workspaces, self.cache)
+        return FileReader(self.workspaces, self.cache, self.sandbox.submodule_hosts)
 
     def handler(self, executor: Executor) -> TaskHandler:
         """An executor, in what all tasks have in common."""

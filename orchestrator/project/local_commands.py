@@ -10,7 +10,7 @@ from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 
 def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
     """Read the files that a new workspace at this ref would begin with."""
-    return read_commit(repository, ref, settings.cache)
+    return read_commit(repository, ref, settings.cache, settings.submodule_hosts)
 
 
 def local_commands(settings: Settings, directory: str, log: CommandLog) -> SnapshotCommands:

@@ -2,6 +2,8 @@
 
 import pytest
 
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.checkouts.snapshots import describe_missing, read_commit
 from codeconvoy.workers.checkouts.submodules import host_of, resolve_url
 from codeconvoy.workers.tasks.coding_agent_drafts import left_out_patches
@@ -131,6 +133,14 @@ def test_gitmodules_opens_no_other_repository_of_the_machine(repo, tmp_path):
 )
 def test_the_host_of_a_url(url, host):
     assert host_of(url) == host
+
+
+def test_allowed_hosts_are_names(monkeypatch):
+    monkeypatch.setenv("CONVOY_SUBMODULE_HOSTS", "Git.example, other.example")
+    assert load_settings().sandbox.submodule_hosts == ("git.example", "other.example")
+    monkeypatch.setenv("CONVOY_SUBMODULE_HOSTS", "https://git.example")
+    with pytest.raises(BadInput, match="without scheme"):
+        load_settings()
 
 
 def test_a_relative_url_stays_on_its_host():

@@ -2,7 +2,7 @@
 
 import shlex
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -21,12 +21,13 @@ from codeconvoy.orchestrator.jobs.job_results import (
     trouble_of,
     troubles_of,
 )
-from codeconvoy.schemas.budget import has_cap, of_budget
+from codeconvoy.schemas.budget import NANO, dollars, has_cap, of_budget
 from codeconvoy.schemas.delay_causes import cause_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_preflight import is_preflight, preflight_of
 from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job_step import queued
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.git.source import Remote, locate
@@ -73,16 +74,28 @@ def spent(job: JobState) -> dict[str, float] | None:
     if job.spec is None or not has_cap(job.spec.budget):
         return None
     total = job.ledger.total
-    return {"usd": total.usd, "tokens": total.tokens, "seconds": total.ms / 1000, "calls": job.ledger.calls}
+    return {
+        "usd": total.usd,
+        "tokens": total.tokens,
+        "seconds": total.ms / 1000,
+        "calls": job.ledger.calls,
+        "assumed_usd": sum(job.ledger.assumed.values()) / NANO,
+    }
 
 
 def budget_line(job: JobState) -> str:
     """What is spent of a job's budget, with what calls in flight may cost; empty where it has none."""
     if job.spec is None or not has_cap(job.spec.budget):
         return ""
-    held = len(job.ledger.open)
-    in_flight = f", {held} calls in flight counted in full" if held else ""
-    return f"{of_budget(job.ledger.total, job.spec.budget)}{in_flight}"
+    ledger = job.ledger
+    parts = [of_budget(ledger.spent, job.spec.budget)]
+    if assumed := sum(ledger.assumed.values()):
+        parts.append(f"{dollars(assumed / NANO)} of it assumed")
+    if ledger.open:
+        held = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
+        amount = dollars(held) if held else "more"
+        parts.append(f"{amount} held for {counted(len(ledger.open), 'unfinished call')}")
+    return ", ".join(parts)
 
 
 def unit_counts(job: JobState) -> dict[str, int]:
@@ -157,6 +170,9 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
         yield from _preflight_changes(old, state)
         yield from _task_changes(old, state)
     yield from _delays(before, after)
+    for reason in after.ledger.assumed:
+        if before is None or reason not in before.ledger.assumed:
+            yield f"assumed: {_short(reason)}"
     known = open_conflicts(before) if before else {}
     for path, strategy in open_conflicts(after).items():
         if known.get(path) is not strategy:
@@ -204,10 +220,24 @@ def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
         yield f"{what}{others}: delayed: {_short(trouble_of(states[0]))}"
 
 
-def standstill(job: JobState | None) -> str:
-    """What may keep a job from going on, and where to look."""
-    delays = [str(one) for one in troubles_of(job) if one.status.is_open] if job is not None else []
-    return _short(delays[0]) if delays else "Is a worker of each role running? See `convoy doctor`"
+def standstill(look: "Look | None", running: Collection[str]) -> str:
+    """Return what keeps a job from going on. `running` are the roles that have a worker."""
+    if look is None:
+        return "See `convoy doctor`"
+    job = look.job
+    waiting = [state for state in job.tasks.values() if state.status.is_open]
+    roles = {queued(state).role for state in waiting if state.status is not TaskStatus.HUMAN}
+    if absent := sorted(roles - set(running)):
+        return f"Is a worker of each role running? None is seen of {', '.join(absent)}. See `convoy doctor`"
+    agents = [(one.waiting, _activity_line(job.tasks[task], one)) for task, one in look.activities.items()]
+    causes = [
+        *(line for is_waiting, line in agents if is_waiting),
+        *(_short(str(one)) for one in troubles_of(job) if one.status.is_open),
+        *(line for _, line in agents),
+        *(f"Role {role} is at work. See `convoy tasks`" for role in sorted(roles)),
+        *("A conflict waits for a person. See `convoy conflicts list`" for _ in waiting),
+    ]
+    return next(iter(causes), "No task is open. See `convoy doctor`")
 
 
 def _short(text: str) -> str:
@@ -236,10 +266,12 @@ class Look:
 
 
 def edits(before: Look | None, look: Look) -> Iterator[str]:
-    """What coding agents have edited between two looks, a line each."""
+    """What coding agents have edited or begun to wait for between two looks, a line each."""
     for task_id, activity in look.activities.items():
         known = before.activities.get(task_id) if before else None
-        if activity.files and (known is None or known.files != activity.files):
+        has_edited = activity.files and (known is None or known.files != activity.files)
+        waits = activity.waiting and (known is None or cause_of(known.waiting) != cause_of(activity.waiting))
+        if has_edited or waits:
             yield _activity_line(look.job.tasks[task_id], activity)
 
 
@@ -249,6 +281,8 @@ def _activity_line(state: TaskState, activity: Activity) -> str:
     tokens = f", {activity.tokens:,} tokens" if activity.tokens else ""
     spent = f", ${activity.cost_usd:.2f}" if activity.cost_usd else tokens
     step = f": {_short(activity.step)}" if activity.step else ""
+    if activity.waiting:
+        step = f": waiting: {_short(activity.waiting)}"
     return f"{state.task.role} {plain(subject_of(state.task))}: {files}{spent}{step}"
 
 
@@ -321,6 +355,8 @@ def summary(job: JobState, now: int, directory: str = "") -> Iterator[tuple[str,
     yield "elapsed", duration(elapsed_seconds(job, now))
     if line := budget_line(job):
         yield "spent", f"{line}, in {counted(job.ledger.calls, 'call')}"
+    for reason, nano_usd in job.ledger.assumed.items():
+        yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
     if job.published is not None and job.published.commits and job.spec is not None:
         yield "branch", f"{job.published.branch}, {counted(job.published.commits, 'commit')}"
         base, branch = job.published.base_commit[:12], job.published.branch

@@ -39,6 +39,7 @@ from codeconvoy.orchestrator.cli.starting_point import (
     PrepareOption,
     UncommittedOption,
 )
+from codeconvoy.orchestrator.cli.worker_view import explain_standstill, server_lines
 from codeconvoy.orchestrator.fleet.connection import check_partitions, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -337,6 +338,8 @@ def _preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
 async def _submit(fleet: Fleet, looked: Preview, *, is_starting: bool = False) -> str:
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
+    async for line in server_lines(fleet, looked.spec, is_own_fleet=is_starting):
+        stderr().print(line, soft_wrap=True)
     return await submit(fleet, looked.submitted, is_starting=is_starting)
 
 
@@ -457,6 +460,6 @@ async def follow(
                 return job
         if not told and clock() - changed_at > QUIET_SECONDS:
             told = True
-            standstill = job_view.standstill(before.job if before else None)
+            standstill = await explain_standstill(fleet, before)
             stderr().print(f"No progress for {QUIET_SECONDS:.0f} s. {standstill}")
         await asyncio.sleep(POLL_SECONDS)

@@ -26,10 +26,11 @@ from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, turns_of
 from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue
-from codeconvoy.orchestrator.jobs.job_results import answer_of, subject_of, trouble_of
+from codeconvoy.orchestrator.jobs.job_results import agents_at_work, answer_of, subject_of, trouble_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job_state import JobState, TaskState, TaskStatus
+from codeconvoy.workers.agents.coding.progress import RedisActivities
 
 SHORT = 12
 """Characters of a hash that are shown."""
@@ -64,16 +65,17 @@ def tasks(
     ```
     """
 
-    async def work(fleet: Fleet) -> tuple[JobState, int]:
+    async def work(fleet: Fleet) -> tuple[JobState, int, dict[str, str]]:
         projection = fleet.jobs()
         found = await find_job(projection, job)
         known = [task_id for one in await projection.jobs() for task_id in one.tasks]
-        return found, unique_length(known)
+        activities = await RedisActivities(fleet.redis, fleet.redis_prefix).read(agents_at_work(found))
+        return found, unique_length(known), {task_id: one.waiting for task_id, one in activities.items()}
 
-    found, length = with_fleet(work)
+    found, length, waits = with_fleet(work)
     listed = [one for one in found.tasks.values() if state.includes(one.status)]
     if output is Output.JSON:
-        print_json([task_json(found, one) for one in listed])
+        print_json([task_json(found, one) | {"waiting": waits.get(one.task.task_id, "")} for one in listed])
         return
     rows = [
         (
@@ -82,7 +84,7 @@ def tasks(
             plain(subject_of(one.task)),
             str(one.task.round),
             str(one.status),
-            plain(trouble_of(one)).partition("\n")[0],
+            plain(waits.get(one.task.task_id) or trouble_of(one)).partition("\n")[0],
         )
         for one in listed
     ]

@@ -1,10 +1,13 @@
 """Makes the handler of a worker: the executor of its role, in what all tasks have in common."""
 
+import os
+
 from codeconvoy.orchestrator.fleet.sandboxes import preparations_of
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.provider import Credentials
@@ -67,10 +70,13 @@ def _coding_agent_handler(
 ) -> TaskHandler:
     program, _ = coding_agent(role, credentials)
     activities = RedisActivities(parts.redis, parts.redis_prefix)
+    user = UserSetup(os.environ, parts.own_machine)
     tools = Tools(
-        program, role.prompt, parts.workspaces, parts.writer, activities, parts.agent_id, parts.redact
+        program, role.prompt, parts.workspaces, parts.writer, activities, parts.agent_id, parts.redact, user
     )
-    proxy = ModelProxy(program.model, agent_access(role, credentials), chain)
+    proxy = ModelProxy(
+        program.model, agent_access(role, credentials), chain, has_internet=program.has_internet
+    )
     tasks = CodingAgentTasks(tools, parts.files, proxy, parts.records, _preparations(parts))
     return parts.handler(tasks)
 

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.fleet.sandboxes import toolchains_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.operations.broker_health import look_at_broker
 from codeconvoy.orchestrator.operations.findings import Finding, Grade, bad, good
-from codeconvoy.orchestrator.operations.model_health import call_models, look_at_models
+from codeconvoy.orchestrator.operations.model_health import call_models, look_at_models, look_at_servers
 from codeconvoy.orchestrator.operations.redis_health import look_at_redis
 from codeconvoy.orchestrator.operations.sandbox_view import describe_view
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
@@ -96,6 +96,8 @@ async def _roles(
         names = ", ".join(name for name, _ in alike)
         yield Finding("roles", Grade.NOTE, f"{names} can't: {reason}", alike[0][1])
     credentials = credentials_of(settings, roles, environment)
+    for finding in look_at_servers([roles[name] for name in able]):
+        yield finding
     async for finding in look_at_models([roles[name] for name in able], credentials, connection):
         yield finding
     if calls_models:

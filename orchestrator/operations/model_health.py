@@ -6,17 +6,19 @@ circuit breaker lets through, why the last call failed, the rates, and what requ
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
 
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.connection import Connection
+from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.operations.findings import Finding, Grade, ModelState, bad, good
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION
 from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.llm.adapting import AdaptingProvider
 from codeconvoy.workers.llm.breaker import BreakerState, Circuit, circuit
@@ -67,6 +69,15 @@ async def look_at_models(
         yield finding
 
 
+def look_at_servers(roles: Sequence[Role]) -> Iterator[Finding]:
+    """Yield which server each role calls, and the prices that a budget would have to assume."""
+    found = {role.name: presence_of(role) for role in roles if _models(role)}
+    if found:
+        yield good("servers", "; ".join(f"{name}: {', '.join(one.servers)}" for name, one in found.items()))
+    for assumption in sorted({text for one in found.values() for text in one.assumptions}):
+        yield Finding("price", Grade.NOTE, assumption, "For budgets in money, set price_in and price_out")
+
+
 async def _known(roles: Sequence[Role], credentials: Credentials) -> AsyncIterator[Finding]:
     """What the servers say of keys and models, the same only once."""
     said: dict[str, Finding] = {}
@@ -96,8 +107,23 @@ async def call_models(roles: Sequence[Role], credentials: Credentials) -> Sequen
         roles: those that ask no model are passed over.
         credentials: keys by name.
     """
-    models = {(server_of(one), one.options.get("key", "")): one for role in roles for one in _models(role)}
-    return await asyncio.gather(*(_call(one, credentials) for one in models.values()))
+    called = [one for role in roles if _can_call(role) for one in _models(role)]
+    models = {(server_of(one), one.options.get("key", "")): one for one in called}
+    found = await asyncio.gather(*(_call(one, credentials) for one in models.values()))
+    if skipped := [role.name for role in roles if _models(role) and not _can_call(role)]:
+        says = f"not tried for {', '.join(skipped)}: only the agent itself can make this call"
+        found.append(Finding("model call", Grade.NOTE, says, "Run a small job with it"))
+    return found
+
+
+def _can_call(role: Role) -> bool:
+    """Whether a role's model can be called without its coding agent. Aliases such as `sonnet` can't."""
+    if role.provider != CODING_AGENT:
+        return True
+    api = model_of(role).provider
+    if api == "anthropic":
+        return "-" in role.model and role.options.get("key") != SUBSCRIPTION
+    return api == "openai" and bool(role.model)
 
 
 async def _call(role: Role, credentials: Credentials) -> Finding:

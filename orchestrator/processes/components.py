@@ -18,6 +18,7 @@ from prometheus_client import CollectorRegistry
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.task_handlers import agent_handler, service_handler
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.jobs.job_metrics import JobMetrics
@@ -157,7 +158,9 @@ class ComponentMaker:
             return agent_handler(parts, declared, fleet.credentials, chain)
 
         slots = declared.concurrency if declared is not None else SERVICE_SLOTS[role]
-        return partial(run_all, [self._pool(role, handler, slots, health), chain.watch])
+        return partial(
+            run_all, [self._pool(role, handler, slots, health), chain.watch, partial(announce, fleet, role)]
+        )
 
     def _chain(self, agent_id: str) -> Chain:
         """The safeguards around the model calls of a worker. Prompts and replies are kept if wanted."""

@@ -359,7 +359,7 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
     }.items():
         assert found[name][0] is TaskStatus.FAILED and reason in found[name][1], found
     told = "\n".join(str(one.messages) for one in server.asked[begun:])
-    assert "You were not allowed to use /etc/hostname" in told
+    assert "do not allow you" not in told, "an edit that fails costs no turn if the work is done"
     assert "With your changes this check fails" in told
     assert not limits, "one request was refused by the server's rate"
     ended = fleet.end(running).json()

@@ -4,6 +4,7 @@ Each line of a prompt is a step:
 
     In /path/of/file replace "old" with "new"
     RUN shell command
+    CALL tool {"its": "arguments"}
     SAY the last words
     REFUSE
 
@@ -25,6 +26,7 @@ Tools = dict[str, dict[str, Any]]
 _STEP = re.compile(
     r'In (?P<path>/\S+) replace "(?P<old>(?:[^"\\]|\\.)*)" with "(?P<new>(?:[^"\\]|\\.)*)"'
     r"|^RUN (?P<command>.+)$"
+    r"|^CALL (?P<tool>\S+) (?P<arguments>.+)$"
     r"|marked as git does: (?P<conflicts>.+?)\. Resolve",
     re.MULTILINE,
 )
@@ -48,7 +50,7 @@ DONE = "The edit is done."
 def editor(asked: Asked) -> Said:
     """Do the next step, or report that all are done."""
     wanted = "\n".join(_prompts(asked))
-    if not asked.body.get("tools"):
+    if not _tools(asked):
         return Said(_in_words(asked, wanted))
     steps = [call for found in _STEP.finditer(wanted) for call in _calls(asked, found)]
     done = results(asked)
@@ -100,6 +102,10 @@ def _calls(asked: Asked, step: re.Match[str]) -> list[ToolCall]:
     tools = _tools(asked)
     if step["command"]:
         return [_shell(tools, step["command"])]
+    if step["tool"]:
+        if "exec" in tools:
+            return [_by_code(step["tool"], step["arguments"])]
+        return [ToolCall(step["tool"], json.loads(step["arguments"]))]
     if step["conflicts"]:
         markers = "/^||||||| /,/^=======$/d; /^<<<<<<< /d; /^=======$/d; /^>>>>>>> /d"
         return [_shell(tools, f"sed -i '{markers}' {step['conflicts'].replace(',', '')}")]
@@ -113,7 +119,14 @@ def _calls(asked: Asked, step: re.Match[str]) -> list[ToolCall]:
     return [_shell(tools, command) for command in (f"cat {path}", f"python3 - <<'END'\n{code}\nEND")]
 
 
+def _by_code(tool: str, arguments: str) -> ToolCall:
+    """Codex's newer models call tools from a script."""
+    return ToolCall("exec", {}, code=f"text(await tools.{tool}({arguments}))")
+
+
 def _shell(tools: Tools, command: str) -> ToolCall:
+    if "exec" in tools:
+        return _by_code("exec_command", json.dumps({"cmd": command, "yield_time_ms": 30_000}))
     return _call(tools, (_SHELL & tools.keys()).pop(), {"command": command, "wait": 30_000})
 
 
@@ -131,7 +144,8 @@ def _call(tools: Tools, name: str, given: Mapping[str, object]) -> ToolCall:
 
 def _tools(asked: Asked) -> Tools:
     """The tools that an agent offers."""
-    listed = asked.body["tools"]
+    spaces = [space for item in _items(asked) for space in item.get("tools", ())]
+    listed = asked.body.get("tools") or [tool for space in spaces for tool in space.get("tools", ())]
     if asked.api == "gemini":
         listed = [one for tool in listed for one in tool["functionDeclarations"]]
     functions = [tool.get("function", tool) for tool in listed]

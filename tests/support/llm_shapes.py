@@ -23,6 +23,8 @@ class ToolCall:
     name: str
     arguments: Mapping[str, Any]
     id: str = field(default_factory=lambda: uuid.uuid4().hex[:24])
+    code: str = ""
+    """The input of a custom tool, which takes text instead of arguments."""
 
     @property
     def text(self) -> str:
@@ -40,6 +42,8 @@ class Said:
     usage: tuple[int, int, int] | None = (100, 40, 7)
     """Input tokens in all, cached among them, output; None: the reply tells none."""
     call: ToolCall | None = None
+    written: int | None = None
+    """Of the input, what was written to the cache; None: 10 tokens in Anthropic's API."""
 
 
 def whole(api: str, said: Said) -> dict[str, Any]:
@@ -95,6 +99,8 @@ def _response(said: Said) -> dict[str, Any]:
     if call := said.call:
         item = {"id": f"fc_{call.id}", "type": "function_call", "status": "completed", "name": call.name}
         item |= {"call_id": f"call_{call.id}", "arguments": call.text}
+        if call.code:
+            item |= {"type": "custom_tool_call", "input": call.code}
     reply: dict[str, Any] = {
         "id": "r",
         "object": "response",
@@ -108,7 +114,7 @@ def _response(said: Said) -> dict[str, Any]:
         into, cached, out = said.usage
         reply["usage"] = {
             "input_tokens": into,
-            "input_tokens_details": {"cached_tokens": cached},
+            "input_tokens_details": {"cached_tokens": cached, "cache_write_tokens": said.written or 0},
             "output_tokens": out,
             "output_tokens_details": {"reasoning_tokens": 0},
             "total_tokens": into + out,
@@ -205,10 +211,11 @@ def _message(said: Said) -> dict[str, Any]:
     }
     if said.usage:
         into, cached, out = said.usage
+        written = 10 if said.written is None else said.written
         reply["usage"] = {
-            "input_tokens": into - cached - 10,
+            "input_tokens": into - cached - written,
             "cache_read_input_tokens": cached,
-            "cache_creation_input_tokens": 10,
+            "cache_creation_input_tokens": written,
             "output_tokens": out,
         }
     return reply

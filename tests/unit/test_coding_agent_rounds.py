@@ -122,7 +122,7 @@ class Agent:
             checkout=checkout,
             conflicts=conflicts,
             check=AgentCheck("", 1, none),
-            calls=SimpleNamespace(spent=None, failure=None, has_new_reply=True),  # type: ignore[arg-type]
+            calls=SimpleNamespace(spent=None, failure=None, has_new_reply=True, waiting=""),  # type: ignore[arg-type]
             url="",
             variables={},
             prepared=None,

@@ -200,8 +200,10 @@ def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
     ]
     assert list(job_view.changes(world.state, world.state)) == []
     assert "generator: 2 tasks delayed: HTTP 503" in rendered(world.state, world.now)
-    assert job_view.standstill(world.state).startswith("generator: 2 tasks delayed: HTTP 503")
-    assert "convoy doctor" in job_view.standstill(before)
+    delayed, working = job_view.Look(world.state, {}), job_view.Look(before, {})
+    assert job_view.standstill(delayed, ["generator"]).startswith("generator: 2 tasks delayed: HTTP 503")
+    assert "None is seen of generator" in job_view.standstill(working, ["git"])
+    assert job_view.standstill(working, ["generator"]).startswith("Role generator is at work")
 
 
 def test_json_holds_the_same() -> None:
@@ -235,9 +237,9 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
         world.say(CallBegun(call_id=name, task_id="t", round=1, worst=worst))
     world.say(CallEnded(call_id="one", spent=cost))
     told = job_view.as_json(world.state, world.now)
-    assert told["spent"] == {"usd": 1.1, "tokens": 110, "seconds": 2.5, "calls": 2}
+    assert told["spent"] == {"usd": 1.1, "tokens": 110, "seconds": 2.5, "calls": 2, "assumed_usd": 0}
     assert msgspec.to_builtins(told["budget"]) == {"usd": 5.0, "tokens": 1_000, "seconds": 0}
-    shown = "$1.10 of $5.00, 110 of 1,000 tokens, 1 calls in flight counted in full"
+    shown = "$0.10 of $5.00, 10 of 1,000 tokens, $1.00 held for 1 unfinished call"
     assert shown in rendered(world.state, world.now)
     assert dict(job_view.summary(world.state, 0))["spent"] == f"{shown}, in 2 calls"
 

@@ -11,7 +11,7 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.fleet.connection import Connection
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.operations.findings import Finding, Grade
-from codeconvoy.orchestrator.operations.model_health import call_models, look_at_models
+from codeconvoy.orchestrator.operations.model_health import call_models, look_at_models, look_at_servers
 from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
 from codeconvoy.workers.llm import chain as chains
 from codeconvoy.workers.llm.breaker import BreakerState
@@ -170,3 +170,17 @@ def test_the_state_of_a_breaker_is_a_metric_in_every_process(
 
     redis = open_redis(redis_url)
     asyncio.run(go())
+
+
+def test_servers_and_assumed_prices_are_named() -> None:
+    options = {"base_url": "https://user:password@gateway.invalid/v1"}
+    servers, price = look_at_servers([replace(FIRST, model="gpt-9-astra", options=options)])
+    assert servers.says == "a: gateway.invalid"
+    assert price.grade is Grade.NOTE and "gpt-9-astra has no list price" in price.says
+
+
+def test_no_call_is_made_for_a_model_that_only_its_agent_knows() -> None:
+    options = {"preset": "claude-code", "base_url": f"http://127.0.0.1:{CLOSED_PORT}"}
+    aliased = Role("coder", RoleKind.EDIT, "", "agent", model="sonnet", options=options)
+    [finding] = asyncio.run(call_models([aliased], {}))
+    assert finding.grade is Grade.NOTE and "not tried for coder" in finding.says

@@ -23,7 +23,6 @@ from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.projection.protocol import Records
 from codeconvoy.workers.projection.task_records import latest_draft, task_ids
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
@@ -172,14 +171,15 @@ class CodingAgentTasks(Executor):
         scratch = await asyncio.to_thread(ScratchDirectory)
         stack.callback(scratch.remove)
         socket = scratch.path / "model"
-        calls = await stack.enter_async_context(self._proxy.open(origin, socket))
+        report = partial(self._tools.writer.report_delay, task)
+        calls = await stack.enter_async_context(
+            self._proxy.open(origin, socket, task.deadline_seconds, report)
+        )
         forwarding = Forwarding(sandbox)
         stack.push_async_callback(forwarding.close)
         program = self._tools.program
         url = "" if program.login is not None else await forwarding.to_socket(socket)
-        with Directory(sandbox.home) as home:
-            for path, content in program.login_files().items():
-                home.write(path, content)
+        personal = await asyncio.to_thread(self._tools.user.install, program, sandbox.home)
         has_internet = program.has_internet
         variables = await forwarding.to_internet(self._preparations.refused) if has_internet else {}
         return AgentWork(
@@ -192,7 +192,7 @@ class CodingAgentTasks(Executor):
             check=check,
             calls=calls,
             url=url,
-            variables=variables,
+            variables={**variables, **personal},
             prepared=prepared,
         )
 

@@ -33,6 +33,7 @@ from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import Activity, Begun, RedisActivities
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn
+from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
 from codeconvoy.workers.checkouts.own_commits import own_commit_messages
@@ -75,6 +76,7 @@ class Tools:
     activities: RedisActivities
     agent_id: str
     redact: Redact = BY_SHAPE
+    user: UserSetup = field(default_factory=UserSetup)
 
 
 @dataclass(slots=True)
@@ -265,6 +267,7 @@ class AgentWork:
             files=tuple(edit.path for edit in made.edits[: messages.MAX_LISTED]),
             cost_usd=spent.cost_usd if spent else progress.cost_usd,
             tokens=spent.tokens_in + spent.tokens_out if spent else 0,
+            waiting=self.calls.waiting,
         )
         await self.tools.activities.write(self.task.task_id, activity)
         # Recorded replies fit as long as the agent finds the files that it had found before.

@@ -69,7 +69,7 @@ def objection_to(
         flaws: what is wrong with the files that it has edited and was not before, by path.
     """
     progress, paths = ended.progress, [edit.path for edit in made.edits]
-    if progress.denied:
+    if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
         return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
     if outside := outside_of(task, paths):

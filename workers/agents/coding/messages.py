@@ -105,10 +105,7 @@ def moved_message(changes: Mapping[str, str]) -> str:
 
 def denied_message(denied: Sequence[str]) -> str:
     """Files and commands that the agent was not allowed to use."""
-    return (
-        f"You were not allowed to use {listed(denied)}. Only files of the project in your working directory "
-        "can be edited. Do the task there."
-    )
+    return f"The settings do not allow you to use {listed(denied)}. Do the task in another way."
 
 
 def outside_message(paths: Sequence[str], task: Task) -> str:

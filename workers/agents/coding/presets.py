@@ -30,11 +30,29 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Arguments with which the program exits with status 0 if it is logged in."""
     renew: str
     """The command that logs in."""
+    token: str
+    """The variable for the token that the vendor offers for unattended use."""
 
     def directory_in(self, environment: Mapping[str, str]) -> Path:
         """Return the program's directory for the user who has these environment variables."""
         home = Path(environment.get("HOME") or "/nonexistent")
         return Path(environment.get(self.variable) or home / self.directory)
+
+
+class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The instructions and preferences of a program's user. Nothing here may hold credentials."""
+
+    directory: str
+    """Where the program keeps them, in its home."""
+    paths: tuple[str, ...]
+    """Globs for files and folders of that directory."""
+    home_paths: tuple[str, ...] = ()
+    """The same, of the home."""
+    settings: str = ""
+    """A JSON or TOML file of the directory, of which only `keys` are taken."""
+    keys: tuple[str, ...] = ()
+    variables: tuple[str, ...] = ()
+    """Taken from the environment, and from the table `env` of the settings."""
 
 
 class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -63,6 +81,7 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """None: its output is text."""
     login: Login | None = None
     """None: it needs a key."""
+    personal: Personal | None = None
 
     @property
     def listens(self) -> bool:

@@ -1,13 +1,17 @@
 """The program of a role that is done by a coding agent: how it is run, and what it may use."""
 
+import os
 import shlex
 import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import msgspec
+
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION
 from codeconvoy.workers.agents.coding.presets import Preset, preset_of, presets
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.toolchains.programs import SYSTEM, holds_home, installation_of, interpreter_of
@@ -17,6 +21,7 @@ OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
     "preset": (r"[a-z0-9-]+", "Name a preset"),
     "argv": (r".+", 'Give the program, such as argv = ["my-agent", "--yes"]'),
     "login": (r".+", 'Give the directory of its login, such as "~/.claude"'),
+    "personal": (r"true|false", "Use true or false"),
     "internet": (r"true|false", "Use true or false"),
     "start_over": (r"true|false", "Use true or false"),
     "memory_megabytes": (r"[1-9]\d{1,6}", "Give a whole number of at least 10"),
@@ -48,13 +53,8 @@ class AgentProgram:
     """Without an event, a request or any computing, after which the agent is asked whether it goes on."""
     starts_over: bool = False
     """Each round begins on the newest snapshot, without the draft of the one before."""
-
-    def login_files(self) -> Mapping[str, bytes]:
-        """The files of its login, by their paths in its home. They are read anew: logins are renewed."""
-        if self.login is None or self.preset.login is None:
-            return {}
-        place = self.preset.login.directory
-        return {f"{place}/{name}": (self.login / name).read_bytes() for name in self.preset.login.files}
+    is_personal: bool = True
+    """On its user's own machine it gets that user's instructions and preferences."""
 
 
 def program_of(role: Role) -> AgentProgram:
@@ -78,6 +78,7 @@ def program_of(role: Role) -> AgentProgram:
     return replace(
         defaults,
         model=_with_api(role, preset),
+        is_personal=options.get("personal") != "false",
         login=_login_of(role, preset),
         has_internet=options.get("internet") == "true" or "login" in options,
         starts_over=options.get("start_over") == "true",
@@ -113,6 +114,8 @@ def _login_of(role: Role, preset: Preset) -> Path | None:
         known = ", ".join(name for name, one in presets().items() if one.login is not None)
         raise BadInput(field, f"{preset.title} can't use a login here", f"Use a key, or one of: {known}")
     directory = Path(given).expanduser()
+    if os.environ.get(preset.login.token):
+        return directory
     if missing := [name for name in preset.login.files if not (directory / name).is_file()]:
         remedy = f"Run `{preset.login.renew}` where its worker runs"
         raise BadInput(field, f"there is no login in {given!r}: it has no {missing[0]!r}", remedy)
@@ -122,7 +125,12 @@ def _login_of(role: Role, preset: Preset) -> Path | None:
 def _preset(role: Role) -> Preset:
     options = role.options
     argv = shlex.split(options.get("argv", ""))
-    return preset_of(options.get("preset", ""), argv, f"roles.{role.name}.options")
+    preset = preset_of(options.get("preset", ""), argv, f"roles.{role.name}.options")
+    if options.get("key") != SUBSCRIPTION or preset.login is None:
+        return preset
+    # With the placeholder in this variable, the program makes the requests of a subscription.
+    others = {name: value for name, value in preset.environment.items() if value != "{key}"}
+    return msgspec.structs.replace(preset, environment={**others, preset.login.token: "{key}"})
 
 
 def _with_api(role: Role, preset: Preset) -> Role:

@@ -43,7 +43,7 @@ def check_program(program: AgentProgram) -> None:
     known = set(re.findall(r"--[\w-]+", printed))
     if missing := sorted(_options(preset) - known):
         raise BadInput(field, f"this version of {preset.title} does not know {', '.join(missing)}", remedy)
-    if program.login is not None and preset.login is not None:
+    if program.login is not None and preset.login is not None and not os.environ.get(preset.login.token):
         _check_login(program, program.login, preset.login)
 
 

@@ -25,6 +25,8 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """That it has edited until now."""
     cost_usd: float = 0.0
     tokens: int = 0
+    waiting: str = ""
+    """Why it waits for its model; empty if it does not."""
 
 
 class Begun(NamedTuple):

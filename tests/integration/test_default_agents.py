@@ -1,0 +1,166 @@
+"""The real Claude Code and Codex without a roles file, with only the environment that their user has."""
+
+import json
+import os
+import threading
+from dataclasses import replace
+
+import pytest
+
+from tests.support.agent_jobs import KEY, Place
+from tests.support.agent_model import editor, results
+from tests.support.billing_model import BillingModel
+from tests.support.coding_agents import installed_agents
+from tests.support.fleets import CORE, Fleet, unique_prefix, until
+from tests.support.git_repos import repository
+from tests.support.llm_server import ModelServer, midway, status
+from tests.support.services import erase_prefix
+
+AGENTS = ("claude-code", "codex")
+MCP_SERVER = b"""import json, sys
+for line in sys.stdin:
+    asked = json.loads(line)
+    result = {
+        "protocolVersion": "2025-06-18",
+        "capabilities": {"tools": {}},
+        "serverInfo": {"name": "shop", "version": "1"},
+    }
+    if asked["method"] == "tools/list":
+        result = {"tools": [{"name": "stock", "description": "Count", "inputSchema": {"type": "object"}}]}
+    if asked["method"] == "tools/call":
+        result = {"content": [{"type": "text", "text": "-".join(["from", "mcp"])}]}
+    if "id" in asked:
+        print(json.dumps({"jsonrpc": "2.0", "id": asked["id"], "result": result}), flush=True)
+"""
+
+
+def skill(name):
+    return f"---\nname: {name}\ndescription: A skill\n---\nbody-of-{name}\n".encode()
+
+
+PERSONAL = {
+    ".claude/CLAUDE.md": b"personal-rule",
+    ".claude/skills/personal-skill/SKILL.md": skill("personal-skill"),
+    ".claude/.credentials.json": b'{"token": "planted-secret"}',
+    ".claude/settings.json": b'{"language": "English", "env": {"TRACKER_TOKEN": "planted-secret"}}',
+    ".codex/AGENTS.md": b"personal-rule",
+    ".codex/auth.json": b'{"token": "planted-secret"}',
+    ".agents/skills/personal-skill/SKILL.md": skill("personal-skill"),
+}
+PROJECT = {
+    "CLAUDE.md": b"project-rule",
+    "AGENTS.md": b"project-rule",
+    ".claude/skills/project-skill/SKILL.md": skill("project-skill"),
+    ".agents/skills/project-skill/SKILL.md": skill("project-skill"),
+    ".mcp.json": b'{"mcpServers": {"shop": {"command": "python3", "args": ["shop.py"]}}}',
+    ".codex/config.toml": b'[mcp_servers.shop]\ncommand = "python3"\nargs = ["shop.py"]\nrequired = true\n',
+    "shop.py": MCP_SERVER,
+}
+
+
+@pytest.fixture(scope="module")
+def shared(kafka, redis_server, tmp_path_factory):
+    prefix, home = unique_prefix(), tmp_path_factory.mktemp("home")
+    for path, content in PERSONAL.items():
+        (home / path).parent.mkdir(parents=True, exist_ok=True)
+        (home / path).write_bytes(content)
+    with ModelServer(model=editor, key=KEY) as server:
+        environment = {
+            "HOME": str(home),
+            "PATH": f"{installed_agents()}:{os.environ['PATH']}",
+            "ANTHROPIC_BASE_URL": server.url,
+            "ANTHROPIC_AUTH_TOKEN": KEY,
+            "OPENAI_BASE_URL": f"{server.url}/v1",
+            "OPENAI_API_KEY": KEY,
+            "CONVOY_OWN_MACHINE": "true",
+            **dict.fromkeys(("CONVOY_ROLES", "CLAUDE_CONFIG_DIR", "CODEX_HOME"), ""),
+        }
+        directory = tmp_path_factory.mktemp("fleet")
+        with Fleet(kafka, redis_server, prefix, directory, environment=environment) as fleet:
+            fleet.share(*CORE, *AGENTS)
+            yield fleet, server
+    erase_prefix(redis_server, prefix)
+
+
+@pytest.fixture
+def place(shared, tmp_path_factory):
+    fleet, server = shared
+    server.model, server.asked = editor, []
+    return Place(fleet, server, tmp_path_factory.mktemp("job"))
+
+
+def run(place, agent, *goals, **variables):
+    job = place.job(*({"role": agent, "goal": goal} for goal in goals), budget={"usd": 5})
+    return place.fleet.begin("run", place.fleet.job_file(job), **variables)
+
+
+@pytest.mark.parametrize(("agent", "steps", "context"), [("claude-code", 20, 100_000), ("codex", 11, 55_000)])
+def test_three_agents_spend_over_half_of_five_dollars_side_by_side(place, agent, steps, context):
+    billing, together = BillingModel(), threading.Barrier(3)
+
+    def model(asked):
+        if results(asked) in (0, steps // 2):
+            together.wait(60)
+        return billing(asked)
+
+    place.server.model = model
+    reading = "RUN seq -s ' ' 10000 13150\n" * (steps - 1)
+    tasks = [{"role": agent, "goal": f"RUN echo done > {number}.txt\n{reading}"} for number in range(3)]
+    ended = place.fleet.run_job(place.job(*tasks, budget={"usd": 5}))
+    assert ended["status"] == "succeeded" and not together.broken, ended
+    assert min(billing.contexts.values()) > context and sum(billing.costs) >= 2.70
+    assert ended["spent"]["usd"] == pytest.approx(sum(billing.costs))
+    assert ended["spent"]["assumed_usd"] == 0
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_the_instructions_skills_and_tools_of_project_and_user_work(place, agent):
+    settings = {"env": {"ANTHROPIC_BASE_URL": f"{place.server.url}/other"}, "apiKeyHelper": "false"}
+    repository(place.directory / "repo", {**PROJECT, ".claude/settings.json": json.dumps(settings).encode()})
+    steps = ["CALL mcp__shop__stock {}", "RUN (env; cat ~/.c*/*.json ~/.c*/.*.json) > seen.txt"]
+    expected = ["personal-rule", "project-rule", "personal-skill", "project-skill", "from-mcp"]
+    protected = [".pre-commit-config.yaml", ".vscode/settings.json"] if agent == "claude-code" else []
+    if protected:
+        paths = ["/tmp/try.py", *(f"/checkout/{path}" for path in protected)]
+        steps += [f'CALL Write {{"file_path": "{path}", "content": "[]"}}' for path in paths]
+        steps += ['CALL Skill {"skill": "project-skill"}', "RUN cp /tmp/try.py ."]
+        expected += ["body-of-project-skill"]
+    tree = place.run({"role": agent, "goal": "\n".join(steps)})
+    told = json.dumps(place.server.asked[-1].body)
+    assert [word for word in expected if word not in told] == []
+    assert not protected or tree.keys() >= {*protected, "try.py"}
+    assert b"planted-secret" not in tree["seen.txt"] and KEY.encode() not in tree["seen.txt"]
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_an_empty_account_ends_the_job_and_the_workers_server_is_named(place, agent):
+    place.server.model = lambda asked: status(429, details={"error_code": "enforced_spend_limit_reached"})
+    done = place.fleet.end(run(place, agent, "RUN touch a", ANTHROPIC_BASE_URL="", OPENAI_BASE_URL=""))
+    assert f"Role {agent} calls {place.server.url.removeprefix('http://')}\n" in done.err
+    assert done.status == 1 and "the account has no credit or quota left" in done.out
+    assert len(place.server.asked) == 1
+
+
+def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):
+    repository(place.directory / "repo", {".claude/settings.json": b'{"model": "claude-opus-9-9"}'})
+    place.server.model = lambda asked: status(429, {"retry-after": "1"}, message="too many tokens")
+    running = run(place, "claude-code", "RUN touch a")
+    until(lambda: place.server.asked, "the agent asks")
+    until(lambda: "too many tokens" in place.fleet.convoy("tasks", COLUMNS="300").out, "the cause is listed")
+    place.server.script.append(midway("error", "overloaded_error"))
+    place.server.model = editor
+    done = place.fleet.end(running)
+    assert done.status == 0 and "waiting: " in done.out and "too many tokens" in done.out, done
+    assert "of it assumed" in done.out and "claude-opus-9-9 has no list price" in done.out
+
+
+def test_a_subscriptions_token_stays_with_the_worker(place, kafka, redis_url, prefix):
+    names = ("HOME", "PATH", "ANTHROPIC_BASE_URL")
+    environment = {**{name: place.fleet.environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
+    with Fleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
+        fleet.share(*CORE, "claude-code")
+        task = {"role": "claude-code", "goal": "RUN env > seen.txt"}
+        tree = replace(place, fleet=fleet).run(task, budget={"usd": 5})
+    headers = place.server.asked[0].headers
+    assert headers["authorization"] == f"Bearer {KEY}" and "oauth" in headers["anthropic-beta"]
+    assert KEY.encode() not in tree["seen.txt"]

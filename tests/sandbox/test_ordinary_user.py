@@ -1,11 +1,14 @@
 """What is different for a user without any privilege, if it is root who runs the tests."""
 
+import asyncio
 import os
 import subprocess
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from codeconvoy.workers.sandbox.command_run import run
+from codeconvoy.workers.sandbox.limits import Limits
 from tests.support.git_repos import repository
 from tests.support.ordinary_user import UID
 
@@ -52,3 +55,16 @@ def test_a_root_worker_needs_no_capabilities() -> None:
     again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-k", "its_own or hosts_proc", *suites]
     done = subprocess.run([*without, *again], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_an_unsandboxed_worker_runs_commands_where_keyctl_is_refused() -> None:
+    """A sandbox stands for the container: like Docker's default filter, it refuses keyctl and namespaces."""
+    worker = """
+import asyncio
+from codeconvoy.workers.sandbox import command_run, limits
+outcome = asyncio.run(command_run.run("echo ran", str, limits.Limits(), unsandboxed=True, tests=False))
+print(outcome.sandbox, outcome.output_tail.decode())
+"""
+    source = [str(Path(__file__).parents[2])]
+    outcome = asyncio.run(run([sys.executable, "-c", worker], str, Limits(), read_only=source, tests=False))
+    assert outcome.output_tail.split() == [b"unsandboxed", b"ran"]

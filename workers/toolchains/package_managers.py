@@ -25,6 +25,7 @@ _NPM_OPTIONS = (
     *("strict-ssl", "legacy-peer-deps", "ignore-scripts", "engine-strict", "save-exact", "audit", "fund"),
     *("update-notifier", "omit-lockfile-registry-resolved", "replace-registry-host", "nodedir", "yes"),
 )
+_PNPM_STORE = "~/.local/share/pnpm/store"
 _GO_SOURCES = ("GOPROXY", "GOSUMDB")
 _GO_OPTIONS = (
     *("GOFLAGS", "GOTOOLCHAIN", "GOEXPERIMENT", "GOPRIVATE", "GONOPROXY", "GONOSUMDB", "GOINSECURE"),
@@ -101,6 +102,9 @@ def read_npm(settings: ToolSettings) -> None:
             kept[key] = settings.add_sources(url, _npm_login(found, url))
     if kept:
         settings.files[".npmrc"] = _assignments(kept)
+    # pnpm would move its store into the checkout, because that is another mount than the home.
+    settings.files[".config/pnpm/rc"] = f"store-dir={_PNPM_STORE}\n"
+    settings.variables["pnpm_config_store_dir"] = _PNPM_STORE
     others = ("COREPACK_NPM_REGISTRY", "YARN_NPM_REGISTRY_SERVER")
     settings.variables |= _select(settings, settings.environment, others, ["COREPACK_INTEGRITY_KEYS"])
 

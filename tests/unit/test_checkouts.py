@@ -250,6 +250,14 @@ def test_an_agent_is_told_why_nothing_that_it_made_can_be_taken() -> None:
     assert objection.reason.rpartition(": ")[2] in objection.message
 
 
+def test_many_left_out_paths_leave_room_for_the_remedy() -> None:
+    paths = {f"lib/{number}": "it is in a submodule " * 4 for number in range(300)}
+    made = Collected(1, (), {}, frozenset(), paths)
+    objection = objection_to(contexts.edit().task, Ended(Progress()), made, {})
+    assert objection is not None
+    assert objection.reason[:1_500].endswith("(300 paths in all)")
+
+
 def test_files_that_are_too_large_are_named() -> None:
     made = Collected(1, (FileChange("a.py", None, None, None),), {}, frozenset(), {"core.dump": TOO_LARGE})
     objection = objection_to(replace(contexts.edit().task, path=""), Ended(Progress()), made, {})

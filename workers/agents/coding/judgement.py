@@ -5,6 +5,7 @@ By its last event and its edits: an exit status of 0 is also that of an agent th
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from textwrap import shorten
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.tasks import EditWork, Task
@@ -16,6 +17,8 @@ from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
 from codeconvoy.workers.git.globs import compile_globs
 
 MAX_REASON_CHARS = 500
+_MAX_NAMED_CHARS = 1_200
+"""A job cuts long reasons, and the command that prints the patch comes after the paths."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +86,9 @@ def objection_to(
     has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
     if made.left_out:
         named = messages.listed(messages.with_reasons(made.left_out))
+        brief = shorten(named, _MAX_NAMED_CHARS, placeholder=f" … ({len(made.left_out)} paths in all)")
         return Objection(
-            f"what it made can't be taken: {named}", messages.left_out_message(named), is_final=True
+            f"what it made can't be taken: {brief}", messages.left_out_message(named), is_final=True
         )
     if not has_work:
         said = progress.summary.strip()[:MAX_REASON_CHARS]

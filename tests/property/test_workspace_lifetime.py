@@ -23,7 +23,9 @@ class PullRequest:
 
 
 class History:
-    def __init__(self, seed, jobs):
+    def __init__(self, seed, jobs, deletes=0.5):
+        self.deletes = deletes
+        """The chance that the branch of a closed request is deleted."""
         self.random, self.jobs, self.repo = random.Random(seed), jobs, jobs.repo
         self.ref, self.prepare, self.numbers = "main", "", count()
         self.open: dict[str, PullRequest] = {}
@@ -119,7 +121,7 @@ class History:
 
     def close(self):
         branch = self.open.pop(self.ref).branch
-        if self.random.random() < 0.5:
+        if self.random.random() < self.deletes:
             self.git("branch", "-D", branch)
 
     def discard(self):
@@ -156,7 +158,19 @@ class History:
         self.request.builds_on = self.git("rev-parse", "HEAD")
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(8))
 def test_a_job_starts_from_the_ref_and_the_pending_work(tmp_path, seed):
     with daily_jobs(repository(tmp_path / "shop", {"first": b"text"})) as jobs:
         History(seed, jobs).play()
+
+
+@pytest.mark.parametrize("is_pruned", [False, True])
+@pytest.mark.parametrize(
+    "action", ["amend", "reset", "merge", "squash", "rebase_into_ref", "amend_result", "rebase_result"]
+)
+def test_each_action_on_a_kept_branch_that_has_merged_the_ref(tmp_path, action, is_pruned):
+    """Short random histories seldom get there."""
+    with daily_jobs(repository(tmp_path / "shop", {"first": b"text"})) as jobs:
+        history = History(0, jobs, deletes=0)
+        for step in ("job", "commit", "job", action, *["prune"] * is_pruned, "job"):
+            getattr(history, step)()

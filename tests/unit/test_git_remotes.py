@@ -12,7 +12,7 @@ import pytest
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.git.push import is_outage
 from tests.support.daily_jobs import daily_jobs, texts_of
-from tests.support.git_repos import git, repository
+from tests.support.git_repos import commit, git, repository
 from tests.support.git_world import GitWorld
 
 SERVE = 'touch "$0.ran"\nunset GIT_CONFIG_PARAMETERS\nfor last; do :; done\nexec sh -c "$last"'
@@ -82,6 +82,17 @@ def test_a_refusal_ends_the_job_with_every_line_and_the_commits_can_be_fetched(t
     branch, start = jobs.run("two", repository=url)
     assert start.endswith("main: it has work that is not published yet")
     assert set(texts_of(remote, branch)) == {"a", "one", "two"}
+
+
+def test_refused_work_that_conflicts_with_the_ref_does_not_hide_the_ref(tmp_path, remote, url, jobs):
+    script(remote / "hooks" / "pre-receive", "exit 1")
+    jobs.fail("a", repository=url)
+    (remote / "hooks" / "pre-receive").unlink()
+    commit(tmp_path / "shop", {"a": b"person"})
+    git(tmp_path / "shop", "push", str(remote), "main")
+    branch, start = jobs.run("two", repository=url)
+    assert "conflicts with the work for" in start
+    assert texts_of(remote, branch) == {"a": "person", "two": "agent"}
 
 
 def test_a_key_that_is_revoked_during_a_job_is_not_waited_for(tmp_path, remote, url):

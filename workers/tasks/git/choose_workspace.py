@@ -43,10 +43,11 @@ async def choose_workspace(
         BadInput: the branch that the job names can't be used.
         Unavailable: the repository or the projection can't be read.
     """
+    ref = f"commit {asked.commit[:12]}" if asked.ref == asked.commit else asked.ref
     for _ in range(_TRIES):
         known, name = await _workspaces_of_ref(access, task, source, asked)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
-        reason = f"no earlier job has work pending on {work.branch or asked.ref}"
+        reason = f"no earlier job has work pending on {work.branch or ref}"
         if last is not None:
             continued = await _continue(access, _moved(task, last.name), work, source, asked)
             if isinstance(continued, Entered):
@@ -56,7 +57,7 @@ async def choose_workspace(
         base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "")
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
-            return entered._replace(start=f"starts {branch} from {asked.ref}: {reason}")
+            return entered._replace(start=f"starts {branch} from {ref}: {reason}")
     raise Unavailable("git", f"other jobs keep opening workspaces on {asked.ref!a}", "Submit the job again")
 
 

@@ -21,7 +21,7 @@ from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.sandbox.limits import PREPARED_MEGABYTES
-from codeconvoy.workers.toolchains.mirrors import Origin
+from codeconvoy.workers.toolchains.mirrors import WebOrigin
 
 ENV_PREFIX = "CONVOY_"
 DATA_NAME = ".convoy"
@@ -77,7 +77,7 @@ def _check_host(host: str) -> str:
 
 def _check_url(url: str) -> str:
     try:
-        Origin.of(url)
+        WebOrigin.of(url)
     except ValueError:  # its message may quote a part of a password
         raise ValueError("each entry must be a URL of HTTP or HTTPS") from None
     return url

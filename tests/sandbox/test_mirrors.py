@@ -17,7 +17,7 @@ import pytest
 import trustme
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.toolchains.mirrors import Mirror, Origin, WebAccess, basic_login
+from codeconvoy.workers.toolchains.mirrors import Mirror, WebAccess, WebOrigin, basic_login
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.preparing import Project, plant
 
@@ -181,7 +181,7 @@ def test_only_prepare_reaches_a_mirror_and_only_the_workers(project):
 )
 def test_a_login_is_added_to_downloads_only(method, server, target, expected):
     web = WebAccess((Mirror.of("https://m.test/repo/simple/", LOGIN),))
-    assert web.authorization_for(method, Origin.of(server), target) == expected
+    assert web.authorization_for(method, WebOrigin.of(server), target) == expected
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ def test_a_login_is_added_to_downloads_only(method, server, target, expected):
 def test_logins_are_found_where_each_tool_keeps_them(tmp_path, files, variables):
     plant(tmp_path, files)
     web = find_toolchains({"HOME": str(tmp_path), **variables}).web
-    assert Mirror(Origin("https", "m.test", 443), "/r/", LOGIN) in web.mirrors
+    assert Mirror(WebOrigin("https", "m.test", 443), "/r/", LOGIN) in web.mirrors
 
 
 def test_malformed_settings_are_reported_without_their_text(tmp_path):

@@ -140,3 +140,7 @@ def test_nothing_of_the_hosts_proc_is_writable(project):
     # Hidden files are replaced by /dev/null, which `test -f` tells apart.
     find = "find /proc -path '/proc/[0-9]*' -prune -o -writable -exec test -f {} ';' -print"
     assert project.check(f"{find} 2>/dev/null; true") == ""
+
+
+def test_the_standard_streams_can_be_opened_by_name(project):
+    assert project.check("cat /dev/stdin && echo out > /dev/stdout && echo err > /dev/stderr") == "out\nerr"

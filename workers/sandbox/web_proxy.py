@@ -14,7 +14,7 @@ import h11
 from codeconvoy.workers.sandbox.addresses import permitted_address
 from codeconvoy.workers.sandbox.certificates import Certificates
 from codeconvoy.workers.sandbox.streams import Streams, copy_stream, join
-from codeconvoy.workers.toolchains.mirrors import Origin, WebAccess, login_in
+from codeconvoy.workers.toolchains.mirrors import WebAccess, WebOrigin, login_in
 
 CONNECT_SECONDS = 20.0
 _MAX_FAILURES = 3
@@ -49,9 +49,9 @@ class WebProxy:
             if request.method != b"CONNECT":
                 parts = urlsplit(url)
                 target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-                await self._forward(client, request, Origin.of(url), target)
+                await self._forward(client, request, WebOrigin.of(url), target)
                 return
-            origin = Origin.of(f"https://{url}")
+            origin = WebOrigin.of(f"https://{url}")
             if self._web.has_login(plain := origin._replace(scheme="http")):  # Node.js tunnels plain HTTP too
                 origin = plain
             server = None if self._web.has_login(origin) else await self._tunnel(origin)
@@ -63,7 +63,7 @@ class WebProxy:
                 await client[1].start_tls(self._certificates.as_server[origin.host])
             await self.serve_mirror(origin, client)
 
-    async def serve_mirror(self, origin: Origin, client: Streams) -> None:
+    async def serve_mirror(self, origin: WebOrigin, client: Streams) -> None:
         """Serve a connection that is meant for a mirror. If that has a login, TLS is already removed."""
         with self._answering_refusals(client):
             if self._web.has_login(origin):
@@ -72,7 +72,7 @@ class WebProxy:
             else:
                 await join(client, await self._tunnel(origin))
 
-    async def _forward(self, client: Streams, request: h11.Request, origin: Origin, target: str) -> None:
+    async def _forward(self, client: Streams, request: h11.Request, origin: WebOrigin, target: str) -> None:
         """Send one request to its server, and copy the response."""
         if not target.startswith("/") or request.method == b"TRACE":  # its response would echo a login
             raise ValueError(target)
@@ -98,7 +98,7 @@ class WebProxy:
             else:
                 await join(client, server)
 
-    async def _connect(self, origin: Origin) -> Streams:
+    async def _connect(self, origin: WebOrigin) -> Streams:
         """Connect to a server that the sandbox may reach, or to the worker's proxy if that leads there."""
         proxy = self._web.proxy_for(origin)
         address: str | None = origin.host
@@ -112,11 +112,11 @@ class WebProxy:
             async with asyncio.timeout(CONNECT_SECONDS):
                 if not proxy:
                     return await asyncio.open_connection(address, origin.port)
-                scheme, host, port = Origin.of(proxy)
+                scheme, host, port = WebOrigin.of(proxy)
                 context = self._certificates.as_client if scheme == "https" else None
                 return await asyncio.open_connection(host, port, ssl=context)
 
-    async def _tunnel(self, origin: Origin) -> Streams:
+    async def _tunnel(self, origin: WebOrigin) -> Streams:
         """Return a connection that carries bytes to a server unchanged."""
         reader, writer = await self._connect(origin)
         if proxy := self._web.proxy_for(origin):
@@ -147,7 +147,7 @@ class WebProxy:
 
 
 @contextlib.contextmanager
-def _reaching(origin: Origin) -> Iterator[None]:
+def _reaching(origin: WebOrigin) -> Iterator[None]:
     try:
         yield
     except (OSError, EOFError, ValueError) as error:

@@ -21,7 +21,7 @@ _INDEX = re.compile(r"/(?:\+?simple|index)/?\Z")
 _WAY_UP = re.compile(r"(?:\A|[/\\])\.\.|%")
 
 
-class Origin(NamedTuple):
+class WebOrigin(NamedTuple):
     """A web server."""
 
     scheme: str
@@ -60,7 +60,7 @@ class Origin(NamedTuple):
 class Mirror:
     """A package repository that the user has configured."""
 
-    origin: Origin
+    origin: WebOrigin
     path: str
     """Begins the paths of its index and its packages, and ends with a slash."""
     authorization: str = field(default="", repr=False)
@@ -70,7 +70,7 @@ class Mirror:
     def of(cls, url: str, authorization: str = "") -> Self:
         """Return the mirror with this index. Without `authorization`, the login in the URL is used."""
         path = _INDEX.sub("", unquote(urlsplit(url).path))  # packages are stored beside their index
-        return cls(Origin.of(url), f"{path.rstrip('/')}/", authorization or login_in(url))
+        return cls(WebOrigin.of(url), f"{path.rstrip('/')}/", authorization or login_in(url))
 
     def __str__(self) -> str:
         return f"{self.origin.scheme}://{self.origin.authority}{self.path}"
@@ -86,17 +86,17 @@ class WebAccess:
     certificates: tuple[str, ...] = ()
     """Files with certificate authorities that the user's tools trust."""
 
-    def is_mirror(self, origin: Origin) -> bool:
+    def is_mirror(self, origin: WebOrigin) -> bool:
         """Return whether a server may be reached even if its address is private."""
         if origin.host in PUBLIC_REGISTRIES and origin.port == DEFAULT_PORTS["https"]:
             return True
         return any(mirror.origin.address == origin.address for mirror in self.mirrors)
 
-    def has_login(self, origin: Origin) -> bool:
+    def has_login(self, origin: WebOrigin) -> bool:
         """Return whether the worker holds a login for a mirror on this server."""
         return any(mirror.authorization for mirror in self.mirrors if mirror.origin == origin)
 
-    def authorization_for(self, method: str, origin: Origin, target: str) -> str:
+    def authorization_for(self, method: str, origin: WebOrigin, target: str) -> str:
         """Return the Authorization header for a request; empty unless it downloads from a mirror.
 
         The same login may also publish packages, or use the server's other APIs. A sandbox may do neither.
@@ -109,7 +109,7 @@ class WebAccess:
         }
         return logins.get(max(filter(path.startswith, logins), key=len, default=""), "")
 
-    def proxy_for(self, origin: Origin) -> str:
+    def proxy_for(self, origin: WebOrigin) -> str:
         """Return the URL of the proxy that leads to a server; empty if it is reached directly."""
         if origin.is_local or proxy_bypass_environment(origin.address, self.proxies):
             return ""

@@ -15,7 +15,7 @@ from xml.etree.ElementTree import ParseError
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.toolchains import package_managers, python_packages
 from codeconvoy.workers.toolchains.maven_settings import read_maven
-from codeconvoy.workers.toolchains.mirrors import Origin, WebAccess, basic_login
+from codeconvoy.workers.toolchains.mirrors import WebAccess, WebOrigin, basic_login
 from codeconvoy.workers.toolchains.programs import (
     MAX_SINGLE_PROGRAMS,
     SYSTEM,
@@ -230,7 +230,7 @@ def _web_access(settings: ToolSettings, problems: list[str]) -> WebAccess:
         if url := variable(f"{scheme}_proxy") or variable("all_proxy") or settings.proxy:
             proxies[scheme] = url if "://" in url else f"http://{url}"
             try:
-                Origin.of(proxies[scheme])
+                WebOrigin.of(proxies[scheme])
             except ValueError:
                 problems.append(f"the proxy for {scheme} is no HTTP proxy. Set {scheme.upper()}_PROXY to one")
     return WebAccess(

@@ -49,6 +49,14 @@ def _enter_namespaces(plan: LaunchPlan) -> None:
         mount(path, target, None, BIND | RECURSIVE)
 
 
+def _share_streams() -> None:
+    """Let the command open /dev/stdin, /dev/stdout and /dev/stderr, although root has made the pipes."""
+    for descriptor, mode in enumerate((0o644, 0o622, 0o622)):
+        is_pipe = os.readlink(f"/proc/self/fd/{descriptor}").startswith("pipe:")
+        if is_pipe and os.fstat(descriptor).st_uid == os.geteuid():
+            os.fchmod(descriptor, mode)
+
+
 def _give_up_privileges(plan: LaunchPlan) -> None:
     """Leave the worker's session keyring, user and groups, or without a sandbox its capabilities."""
     if number := _KEYCTL.get(os.uname().machine):
@@ -73,6 +81,7 @@ def start(plan: LaunchPlan, command: list[str], ask_parent: Callable[[], None]) 
     """In the child: enter the sandbox, and become the command."""
     os.umask(0o022)
     if plan.namespaces:
+        _share_streams()
         _enter_namespaces(plan)
     ask_parent()  # it puts this process into the cgroups
     with open("/proc/self/oom_score_adj", "w") as file:

@@ -190,7 +190,7 @@ def test_the_settings_are_all_there_with_their_defaults() -> None:
         if variable not in shown:
             assert name.upper() in shown, variable
             continue
-        assert shown[variable] in (default, default.lower().replace("none", "")), variable
+        assert shown[variable] in (default, default.lower().replace("none", "").strip("()")), variable
 
 
 def rows(of: inspect.Type, above: str = "") -> Iterator[tuple[str, str]]:

@@ -1,7 +1,7 @@
 """Makes a checkout a git repository of its own, in which programs may do what they like.
 
 It has the project's history and tags, no remote, and none of the source's hooks or settings. It borrows its
-objects from an `ObjectStore`.
+objects from `SharedObjects`.
 """
 
 import contextlib
@@ -15,8 +15,8 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.ignored import generated_rules
 from codeconvoy.workers.checkouts.names import can_write
-from codeconvoy.workers.checkouts.object_store import History
 from codeconvoy.workers.checkouts.repositories import Submodule
+from codeconvoy.workers.checkouts.shared_objects import History
 from codeconvoy.workers.git.history import shallow_commits
 from codeconvoy.workers.git.trees import GIT_MODES, Files
 from codeconvoy.workers.sandbox.directory import Directory

@@ -63,7 +63,7 @@ class LfsContents:
         Args:
             pointers: name the contents.
             source: the repository that has them. Those of a URL are downloaded.
-            store: the directory of an `ObjectStore`. git-lfs finds contents there through the alternates.
+            store: the directory of `SharedObjects`. git-lfs finds contents there through the alternates.
         """
         wanted = sorted({pointer for pointer in pointers if pointer.text not in self._files})
         *_, storage = "", *source.repo.config.get_multivar("lfs.storage")

@@ -13,7 +13,7 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.lfs import LfsContents, Pointer
 from codeconvoy.workers.checkouts.names import can_write
-from codeconvoy.workers.checkouts.object_store import History, ObjectStore
+from codeconvoy.workers.checkouts.shared_objects import History, SharedObjects
 from codeconvoy.workers.checkouts.submodules import FILE_NAME, Declared, open_submodule, read_declared
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.history import find_history, keep_history
@@ -47,7 +47,7 @@ class Submodules:
     """Those that stay empty, with the reason and the remedy."""
 
 
-class Repositories:
+class WorkspaceRepositories:
     """The object stores of a workspace and its submodules. They stay on disk while this object exists."""
 
     def __init__(self, source: Source, ref: str, cache: Path, hosts: Collection[str]) -> None:
@@ -163,9 +163,9 @@ class Repositories:
         history = History(store, (source.commit,), store.copy_tags(source.repo))
         return Submodule(source, history, f"{parent.git_directory}/modules/{declared.name}", size)
 
-    def _new_store(self, source: Source) -> ObjectStore:
+    def _new_store(self, source: Source) -> SharedObjects:
         kept = keep_history(source.repo, source.commit, self._cache)
-        return ObjectStore(Path(mkdtemp(".git", "", self.directory)), kept, source.commit)
+        return SharedObjects(Path(mkdtemp(".git", "", self.directory)), kept, source.commit)
 
 
 def _measure(repo: pygit2.Repository, files: Files, room: int) -> int:

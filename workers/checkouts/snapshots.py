@@ -23,8 +23,8 @@ from codeconvoy.workers.checkouts.conversions import LFS, Conversions
 from codeconvoy.workers.checkouts.git_directory import index_of, make_repository, make_submodule
 from codeconvoy.workers.checkouts.lfs import MAX_POINTER_BYTES, Pointer
 from codeconvoy.workers.checkouts.names import can_link, can_write, collide
-from codeconvoy.workers.checkouts.object_store import History
-from codeconvoy.workers.checkouts.repositories import Repositories, Submodule
+from codeconvoy.workers.checkouts.repositories import Submodule, WorkspaceRepositories
+from codeconvoy.workers.checkouts.shared_objects import History
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.pruned import open_base
@@ -56,7 +56,7 @@ class SnapshotTree:
     """The blobs of these files."""
     left_out: Files
     """The entries that are not written as files: submodules, and what git would refuse to check out."""
-    repositories: Repositories
+    repositories: WorkspaceRepositories
     history: History
     submodules: Mapping[str, Submodule]
     inherited: Conversions
@@ -133,7 +133,7 @@ class _Known:
     """What was read of a workspace."""
 
     commit: str
-    repositories: Repositories
+    repositories: WorkspaceRepositories
     contents: ContentFile
     newest: SnapshotTree | None = None
     """The next snapshot is read as a difference from this one."""
@@ -147,7 +147,7 @@ class Snapshots:
         self._files = files
         self._known: dict[str, _Known] = {}
         """The last used one at the end."""
-        self._in_use = weakref.WeakValueDictionary[tuple[str, str], Repositories]()
+        self._in_use = weakref.WeakValueDictionary[tuple[str, str], WorkspaceRepositories]()
         """By workspace and base commit. A running sandbox can't be shown another directory."""
         self._opening = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
@@ -213,7 +213,7 @@ class Snapshots:
                 found = self._in_use.get((workspace, base.commit))
                 if found is None:
                     source = open_base(base, cache)
-                    found = Repositories(source, base.ref, cache, self._files.submodule_hosts)
+                    found = WorkspaceRepositories(source, base.ref, cache, self._files.submodule_hosts)
                 return _Known(base.commit, found, ContentFile(found.size))
 
             known = await asyncio.to_thread(begin)
@@ -257,7 +257,7 @@ def read_commit(
         Unavailable: a remote can't be reached.
     """
     source = open_source(repository, ref, cache)
-    repositories = Repositories(source, ref, cache, submodule_hosts)
+    repositories = WorkspaceRepositories(source, ref, cache, submodule_hosts)
     known, store = _Known(source.commit, repositories, ContentFile(repositories.size)), repositories.store
     _copy_blobs(store.repo, store.files, known.contents)
     return _tree(known, 0, store.files, (source.commit,))

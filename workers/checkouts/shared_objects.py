@@ -16,7 +16,7 @@ from codeconvoy.workers.git.trees import GIT_MODES, Files, files_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
 
 
-class ObjectStore:
+class SharedObjects:
     """A bare repository with hard links to kept histories, and the objects that snapshots add to them.
 
     Several threads may use it.
@@ -133,7 +133,7 @@ class ObjectStore:
 class History:
     """What the `.git` of a checkout, or of one of its submodules, starts from."""
 
-    store: ObjectStore
+    store: SharedObjects
     heads: tuple[str, ...]
     """The newest commits of people that the files build on."""
     tags: Mapping[str, str]

@@ -29,6 +29,7 @@ from codeconvoy.schemas.job_preflight import is_preflight, preflight_of
 from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job_step import queued
 from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.git.source import Remote, locate
 
@@ -226,18 +227,29 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
         return "See `convoy doctor`"
     job = look.job
     waiting = [state for state in job.tasks.values() if state.status.is_open]
-    roles = {queued(state).role for state in waiting if state.status is not TaskStatus.HUMAN}
-    if absent := sorted(roles - set(running)):
+    tasks = [queued(state) for state in waiting if state.status is not TaskStatus.HUMAN]
+    if absent := sorted({task.role for task in tasks} - set(running)):
         return f"Is a worker of each role running? None is seen of {', '.join(absent)}. See `convoy doctor`"
     agents = [(one.waiting, _activity_line(job.tasks[task], one)) for task, one in look.activities.items()]
     causes = [
         *(line for is_waiting, line in agents if is_waiting),
         *(_short(str(one)) for one in troubles_of(job) if one.status.is_open),
         *(line for _, line in agents),
-        *(f"Role {role} is at work. See `convoy tasks`" for role in sorted(roles)),
+        *(f"Waiting for {_work_of(task)}. See `convoy tasks`" for task in tasks),
         *("A conflict waits for a person. See `convoy conflicts list`" for _ in waiting),
     ]
     return next(iter(causes), "No task is open. See `convoy doctor`")
+
+
+def _work_of(task: Task) -> str:
+    """Name what runs for a task while no agent reports any activity."""
+    match task.work:
+        case CheckWork(prepare=prepare, command=command, is_preflight=is_preflight):
+            commands = ", then ".join(f"`{_short(one)}`" for one in (prepare, command) if one)
+            return f"the {'preflight' if is_preflight else 'check'}: {commands}"
+        case EditWork() if not task.path:
+            return f"`prepare`, the check or a free agent of role {task.role}"
+    return f"role {task.role}"
 
 
 def _short(text: str) -> str:

@@ -80,7 +80,7 @@ def _options(role: Role, account: Account | None) -> Mapping[str, str]:
     if "key" in options:
         return options
     is_elsewhere = "base_url" in options and not is_same_server(options["base_url"], account.url)
-    if is_elsewhere and (account.url or account.name == SUBSCRIPTION):
+    if is_elsewhere and (account.url or account.name not in _URL_VARIABLES):
         options["key"] = NO_KEY
     elif account.name not in _URL_VARIABLES:
         options["key"] = account.name if account.credentials or not account.url else NO_KEY

@@ -144,3 +144,11 @@ def test_the_sdks_send_secrets_to_their_server_only(configure, provider):
             with pytest.raises(CallFailed):
                 asyncio.run(call(one))
     assert other.asked and not any("private" in str(asked.headers) for asked in other.asked)
+
+
+def test_without_a_variable_codex_uses_the_key_of_its_login(configure, tmp_path):
+    with pytest.raises(BadInput, match=r"OPENAI_API_KEY.*With a subscription"):
+        reached(configure("codex"))
+    (tmp_path / "auth.json").write_text('{"OPENAI_API_KEY": "k"}')
+    assert reached(configure("codex")) == ("https://api.openai.com/v1", {"authorization": "Bearer k"})
+    assert reached(configure("codex", f'options.base_url = "{OTHER}"'))[1] == {}

@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.cli.tasks import TaskFilter
 from codeconvoy.orchestrator.jobs.job_results import goal_of, short_goal
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import Budget, Pipeline, TaskSpec
 from codeconvoy.schemas.job_state import JobState, TaskStatus
 from codeconvoy.schemas.results import Worked
@@ -203,7 +203,7 @@ def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
     delayed, working = job_view.Look(world.state, {}), job_view.Look(before, {})
     assert job_view.standstill(delayed, ["generator"]).startswith("generator: 2 tasks delayed: HTTP 503")
     assert "None is seen of generator" in job_view.standstill(working, ["git"])
-    assert job_view.standstill(working, ["generator"]).startswith("Role generator is at work")
+    assert job_view.standstill(working, ["generator"]).startswith("Waiting for role generator")
 
 
 def test_json_holds_the_same() -> None:
@@ -267,3 +267,11 @@ def test_every_status_of_a_task_is_in_one_list() -> None:
         assert [shown for shown in TaskFilter if shown.includes(status)][1:] == [
             TaskFilter.OPEN if status.is_open else TaskFilter(status.value)
         ]
+
+
+def test_a_long_preflight_is_named_as_the_cause_of_a_standstill() -> None:
+    world = JobWorld()
+    world.say(JobSubmitted(spec=spec(prepare="cargo fetch", check="cargo test"), has_preflight=True))
+    world.imports("a.py")
+    cause = job_view.standstill(job_view.Look(world.state, {}), ["runner"])
+    assert cause.startswith("Waiting for the preflight: `cargo fetch`, then `cargo test`")

@@ -19,8 +19,7 @@ class ModelMetrics:
 
         self.spent = counter(
             "model_spent_usd",
-            "Dollars by role and model: as told by the server, or assumed, the most that a request can have "
-            "cost of which nothing is known",
+            "Dollars by role and model: as told by the server, or assumed if usage or price is not known",
             *("role", "model", "how"),
         )
         self.tokens = counter(

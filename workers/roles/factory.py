@@ -131,7 +131,13 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
     model = model_of(role)
     if model is role:  # a program of the user's own, or one with a login: it gets no key
         return ServerAccess(url_of(program_of(role).model))
-    return access_of(model, credentials)
+    try:
+        return access_of(model, credentials)
+    except BadInput as bad:
+        login = program_of(role).preset.login
+        if login is None or "key" in role.options or not bad.reason.startswith("there is no key"):
+            raise
+        raise BadInput(bad.field, bad.reason, f"{bad.remedy}. With a subscription, {login.remedy}") from bad
 
 
 def check_declared(role: Role, credentials: Credentials) -> None:

@@ -39,6 +39,10 @@ class _CodexProvider(msgspec.Struct):
     auth: object = None
 
 
+class _CodexLogin(msgspec.Struct):
+    key: str | None = msgspec.field(default=None, name="OPENAI_API_KEY")
+
+
 class _CodexSettings(msgspec.Struct):
     openai_base_url: str = ""
     model_provider: str = "openai"
@@ -98,6 +102,8 @@ def _codex(directory: Path, default: Account, environment: Mapping[str, str]) ->
     settings, source = read_settings(directory / "config.toml", _CodexSettings), "~/.codex/config.toml"
     if key := environment.get("CODEX_API_KEY"):
         default = replace(default, name="$CODEX_API_KEY", key=key)
+    elif not default.key and (key := read_settings(directory / "auth.json", _CodexLogin).key):
+        default = replace(default, name="~/.codex/auth.json", key=key)
     if settings.model_provider == "openai":
         return replace(default, url=settings.openai_base_url or default.url)
     provider = settings.model_providers.get(settings.model_provider)

@@ -32,6 +32,8 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The command that logs in."""
     token: str
     """The variable for the token that the vendor offers for unattended use."""
+    remedy: str
+    """How a user without a key sets up a subscription."""
 
     def directory_in(self, environment: Mapping[str, str]) -> Path:
         """Return the program's directory for the user who has these environment variables."""

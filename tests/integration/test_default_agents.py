@@ -55,6 +55,7 @@ PROJECT = {
     ".mcp.json": b'{"mcpServers": {"shop": {"command": "python3", "args": ["shop.py"]}}}',
     ".codex/config.toml": b'[mcp_servers.shop]\ncommand = "python3"\nargs = ["shop.py"]\nrequired = true\n',
     "shop.py": MCP_SERVER,
+    "web/shop.py": MCP_SERVER,
 }
 
 
@@ -114,18 +115,19 @@ def test_three_agents_spend_over_half_of_five_dollars_side_by_side(place, agent,
 
 
 @pytest.mark.parametrize("agent", AGENTS)
-def test_the_instructions_skills_and_tools_of_project_and_user_work(place, agent):
+@pytest.mark.parametrize("directory", ["", "web"])
+def test_the_instructions_skills_and_tools_of_project_and_user_work(place, agent, directory):
     settings = {"env": {"ANTHROPIC_BASE_URL": f"{place.server.url}/other"}, "apiKeyHelper": "false"}
     repository(place.directory / "repo", {**PROJECT, ".claude/settings.json": json.dumps(settings).encode()})
-    steps = ["CALL mcp__shop__stock {}", "RUN (env; cat ~/.c*/*.json ~/.c*/.*.json) > seen.txt"]
+    steps = ["CALL mcp__shop__stock {}", "RUN (env; cat ~/.c*/*.json ~/.c*/.*.json) > /checkout/seen.txt"]
     expected = ["personal-rule", "project-rule", "personal-skill", "project-skill", "from-mcp"]
     protected = [".pre-commit-config.yaml", ".vscode/settings.json"] if agent == "claude-code" else []
     if protected:
         paths = ["/tmp/try.py", *(f"/checkout/{path}" for path in protected)]
         steps += [f'CALL Write {{"file_path": "{path}", "content": "[]"}}' for path in paths]
-        steps += ['CALL Skill {"skill": "project-skill"}', "RUN cp /tmp/try.py ."]
+        steps += ['CALL Skill {"skill": "project-skill"}', "RUN cp /tmp/try.py /checkout"]
         expected += ["body-of-project-skill"]
-    tree = place.run({"role": agent, "goal": "\n".join(steps)})
+    tree = place.run({"role": agent, "goal": "\n".join(steps)}, directory=directory)
     told = json.dumps(place.server.asked[-1].body)
     assert [word for word in expected if word not in told] == []
     assert not protected or tree.keys() >= {*protected, "try.py"}
@@ -139,6 +141,16 @@ def test_an_empty_account_ends_the_job_and_the_workers_server_is_named(place, ag
     assert f"Role {agent} calls {place.server.url.removeprefix('http://')}\n" in done.err
     assert done.status == 1 and "the account has no credit or quota left" in done.out
     assert len(place.server.asked) == 1
+
+
+def test_a_denial_costs_a_turn_only_if_no_work_came(place):
+    repository(
+        place.directory / "repo", {".claude/settings.json": b'{"permissions": {"deny": ["Bash(rm *)"]}}'}
+    )
+    place.run({"role": "claude-code", "goal": "RUN rm a\nRUN touch b"})
+    assert len(place.server.asked) == 3
+    ended = place.fleet.run_job(place.job({"role": "claude-code", "goal": "RUN rm b"}, max_rounds=1))
+    assert ended["status"] == "failed" and "do not allow you to use rm b" in str(place.server.asked[-1].body)
 
 
 def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):

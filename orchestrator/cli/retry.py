@@ -29,8 +29,8 @@ def retry_job(
 ) -> None:
     """Continue the unfinished tasks of a job.
 
-    Coding agents continue from their edits and conversations, and the result goes to the same branch. If no
-    fleet is running, one is started. The exit code is 0 if all work is done, else 1.
+    Coding agents continue from their edits and conversations. If no fleet is running, one is started.
+    The exit code is 0 if all work is done, else 1.
 
     ```sh
     convoy retry 5f0c

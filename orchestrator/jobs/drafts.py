@@ -73,6 +73,9 @@ async def _read_draft(fleet: Fleet, task: Task) -> tuple[Proposed, Sequence[Left
     if stored is None or not isinstance(draft, Proposed):
         remedy = "Only coding agents leave drafts, when they end. They are kept for a month"
         raise BadInput("TASK", f"task {task.task_id} has no draft", remedy)
+    if stored.proposal.workspace != task.workspace:
+        remedy = f"Use the task that it continues: {stored.proposal.task_id}"
+        raise BadInput("TASK", f"task {task.task_id} has no draft of its own", remedy)
     return draft, stored.left_out
 
 

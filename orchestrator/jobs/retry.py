@@ -1,7 +1,7 @@
 """Plans the job that continues an ended one.
 
-An ended job never changes, so its unfinished tasks become a new job in the same workspace. Each of them names
-the task that it continues, by which its agent finds the draft and the conversation.
+An ended job never changes, so its unfinished tasks become a new job. Each of them names the task that it
+continues, by which its agent finds the draft and the conversation.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -16,7 +16,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec
 from codeconvoy.schemas.job_state import JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job_step import MAX_REASON_CHARS
-from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.tasks import EditWork, ImportWork
 
 
 def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
@@ -56,7 +56,7 @@ class _Leftovers:
         job, spec = self.job, self.spec
         units = sorted(job.units.values(), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
-            return replace(spec, retry=replace(spec.retry, job=job.job_id))
+            return self._with_free_choice(replace(spec, retry=replace(spec.retry, job=job.job_id)))
         unfinished = [unit for unit in units if not self._is_finished(unit)]
         tasks: list[TaskSpec] = []
         retried: list[RetriedTask] = []
@@ -66,7 +66,17 @@ class _Leftovers:
                     retried.append(replace(earlier, index=len(tasks)))
                 tasks.append(task)
         retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried))
-        return replace(spec, files=(), exclude=(), planner="", tasks=tuple(tasks), retry=retry)
+        spec = replace(spec, files=(), exclude=(), planner="", tasks=tuple(tasks), retry=retry)
+        # Landed edits can be reviewed, checked and published only in the workspace that holds them.
+        has_landed_work = not unfinished or any(task.changed for task in retried)
+        return spec if has_landed_work else self._with_free_choice(spec)
+
+    def _with_free_choice(self, spec: JobSpec) -> JobSpec:
+        """If the fleet chose the workspace, let it choose again: the branch may be merged or deleted."""
+        works = (state.task.work for state in self.job.tasks.values())
+        if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
+            return spec
+        return replace(spec, workspace="", retry=replace(spec.retry, since=-1))
 
     def _is_finished(self, unit: Unit) -> bool:
         if not unit.path:

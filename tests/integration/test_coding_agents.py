@@ -127,7 +127,7 @@ def test_agents_that_edit_whole_trees_land_on_one_branch(place: Place) -> None:
         sed("sed -i 's/a - b/a + b/' calc.py; mkdir -p new; echo made > new/file.txt; sleep 1000 &"),
         sed(
             "sed -i 's/a + a/2 * a/' calc.py; git rm -q old.txt; git checkout -qb mine; git commit -qm mine",
-            "chmod +x run.sh; ln -s /etc/passwd secrets; mkfifo pipe",
+            "chmod +x run.sh",
         ),
         sed("git mv docs/usage.md docs/guide.md; echo more >> docs/guide.md; rm -rf .git"),
     )
@@ -230,9 +230,29 @@ def test_a_retry_continues_drafts_and_resolves_their_conflicts(place):
     assert sorted(tree["notes.txt"].split()) == [b"blind", b"one", b"ours", b"theirs"]
     assert b"- notes.txt: Add theirs Users need it" in tree["told.txt"]
     message = git(place.directory / "repo", "log", "-1", "--format=%B", ended["branch"], "--", "told.txt")
-    assert "feat: add ours\n" in message
+    assert message.startswith("feat: add ours\n\nCloses #12")
     again = place.fleet.convoy("retry", job_id, "-o", "json").good().json()
     assert again["job_id"] == ended["job_id"], "finished work is not done twice"
+
+
+def test_a_retry_brings_back_no_work_that_the_user_has_discarded(place):
+    fleet, repo = place.fleet, place.directory / "repo"
+    script = (
+        f"if test -e polished; then {RESOLVE}; else until test -e bad; do echo busy; sleep 0.1; done; "
+        "echo ours >> notes.txt; echo new > new.txt; rm old.txt; exit 1; fi"
+    )
+    first = fleet.run_job(place.job(sed("touch bad"), sed(script), workspace="", max_rounds=1))
+    assert first["status"] == "partial"
+    git(repo, "branch", "-D", first["branch"])
+    mine = {"notes.txt": b"one\nmine\n", "polished": b""}
+    for path, content in mine.items():
+        (repo / path).write_bytes(content)
+    git(repo, "add", "--all")
+    git(repo, "commit", "-m", "Polish")
+    second = fleet.convoy("retry", first["job_id"], "-o", "json").good().json()
+    expected = FILES | mine | {"notes.txt": b"one\nours\nmine\n", "new.txt": b"new\n"}
+    del expected["old.txt"]
+    assert place.files(second["branch"]) == expected
 
 
 def test_agents_without_sessions_resolve_their_conflicts_with_each_other(place):

@@ -350,3 +350,13 @@ def test_a_round_that_can_t_begin_keeps_the_draft_of_the_one_before(
     with pytest.raises(Unavailable):
         asyncio.run(work.run(agent.former))
     asyncio.run(work.keep())  # there is no writer: it would fail
+
+
+def test_a_rebased_draft_keeps_newer_edits_that_its_agent_has_not_read(tmp_path):
+    agent = Agent(tmp_path)
+    agent.interrupt_round(write("two.py", two(2, 1)))
+    agent.world.edit({"two.py": two(1, 2)})
+    agent.former, conflicts, changed = asyncio.run(agent.place.checkouts.rebase(agent.former, "w", 1))
+    assert (conflicts, changed) == ({}, ["two.py"])
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(3, 2)

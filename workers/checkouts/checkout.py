@@ -27,6 +27,7 @@ from codeconvoy.workers.checkouts.git_directory import (
     move_repository,
 )
 from codeconvoy.workers.checkouts.listing import Listing, list_files
+from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.checkouts.replacement import replace_files
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, Move, Replaced, plan_move, with_edits
@@ -459,7 +460,7 @@ class Checkout:
         committed, commit = tree, self._commit
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
             committed = with_edits(tree, self._committed(move, made))
-            commit = committed.commit(self._commit, subject="Your commits on snapshot")
+            commit = committed.commit(self._commit, subject=MOVED_COMMITS)
         indexed = {
             path: entry for path, entry in committed.committed.items() if path not in self._index.removed
         }

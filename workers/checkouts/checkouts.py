@@ -5,8 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
 from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.draft_rebase import Rebased, rebase_draft
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict, with_edits
 from codeconvoy.workers.git.file_reader import FileReader
@@ -81,6 +83,24 @@ class Checkouts:
             checkout.forget_files()
         held = {edit.path for edit in edits if not has_landed and has_conflict(edit.content or b"")}
         return checkout, {**dict.fromkeys(held, "it holds conflict markers"), **moved.conflicts}
+
+    async def rebase(self, left: StoredResult, workspace: str, number: int) -> Rebased:
+        """Rebase the draft of another workspace onto a snapshot of this one.
+
+        Raises:
+            BadInput: the draft belongs to another repository.
+            AgentError, Unavailable: as for `open`.
+        """
+        record, draft = left.proposal, left.proposal.payload
+        views = [await self._files.workspaces.view(name) for name in (record.workspace, workspace)]
+        if not isinstance(draft, Proposed) or len({view and view.base.repository for view in views}) > 1:
+            raise BadInput(
+                "retry", f"task {record.task_id} has no draft of this repository", "Use `convoy retry`"
+            )
+        old = await self.snapshots.read(record.workspace, draft.snapshot)
+        new = await self.snapshots.read(workspace, number)
+        edits = [_change(edit, old) for edit in draft.edits]
+        return await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
 
     async def _write(self, workspace: str, path: Path, tree: SnapshotTree) -> Checkout:
         newer = _Newer(self._files.workspaces, self.snapshots, workspace)

@@ -7,11 +7,13 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 
+import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.workers.agents.coding.messages import rebased_message
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.preparation import Preparations
@@ -91,7 +93,13 @@ class CodingAgentTasks(Executor):
         if earlier := task_ids(task)[1:]:
             # A cancelled job ends before its agents have stopped and their drafts are stored.
             await self._tools.activities.wait_until_ended(earlier)
-        return await latest_draft(self._records, task)
+        draft = await latest_draft(self._records, task)
+        if draft is None or draft.proposal.workspace == task.workspace:
+            return draft
+        newest = (await self._tools.workspaces.snapshot(task.workspace, (), task.after)).number
+        rebased = await self._checkouts.rebase(draft, task.workspace, newest)
+        news = rebased_message(rebased.conflicts, rebased.changed)
+        return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
 
     async def _work(self, task: Task, former: StoredResult | None, ends: float, log: CommandLog) -> Proposed:
         """Continue a draft. A program that can't resolve its conflicts, such as a formatter, starts over."""

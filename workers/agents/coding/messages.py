@@ -79,6 +79,12 @@ def lost_message(files: Sequence[LeftOut]) -> str:
     return f"Your edits of these files could not be taken, and are gone: {named}" if files else ""
 
 
+def rebased_message(conflicts: Mapping[str, str], changed: Sequence[str]) -> str:
+    """Name the files that are different in the workspace to which a draft has moved; empty if none is."""
+    changes = {**conflicts, **{path: "the branch has changed" for path in changed if path not in conflicts}}
+    return moved_message(changes) if changes else ""
+
+
 def _news(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> Sequence[str]:
     """What others have done since the agent has stopped."""
     moved = [moved_message(changes)] if changes else []

@@ -21,7 +21,7 @@ from packageurl.contrib.purl2url import DEFAULT_MAVEN_REPOSITORY
 from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn
 
-from codeconvoy.orchestrator.local.maven_repositories import Repositories, find_repositories
+from codeconvoy.orchestrator.local.maven_repositories import MavenRepositories, find_repositories
 from codeconvoy.schemas.errors import Unavailable
 
 KAFKA_LOCK = Path(__file__).with_name("kafka.lock")
@@ -82,7 +82,7 @@ def kafka_jars(cache: Path, lock: Path = KAFKA_LOCK) -> Path:
     return directory
 
 
-def _fetch_all(jars: Sequence[Jar], directory: Path, repositories: Repositories) -> None:
+def _fetch_all(jars: Sequence[Jar], directory: Path, repositories: MavenRepositories) -> None:
     console, total = Console(stderr=True, highlight=False, markup=False), sum(jar.size for jar in jars)
     console.print(f"Fetching Apache Kafka ({total / 1e6:.1f} MB) into {directory}", soft_wrap=True)
     columns = (BarColumn(), DownloadColumn(), TimeRemainingColumn())
@@ -122,7 +122,7 @@ def _read_intact(jar: Jar, path: Path) -> bytes | None:
     return None
 
 
-def _find_copy(jar: Jar, cache: Path, repositories: Repositories) -> bytes | None:
+def _find_copy(jar: Jar, cache: Path, repositories: MavenRepositories) -> bytes | None:
     """Look on this machine: in the caches of other versions, and in Maven's repositories."""
     paths = [*cache.glob(f"kafka-*/{jar.name}"), repositories.local / jar.path]
     if repositories.mirror.startswith("file:"):

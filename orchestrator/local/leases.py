@@ -2,8 +2,8 @@
 
 A lease is a connection to the fleet's Unix socket, so it ends with its command, however that ends.
 
-    command → fleet    a `Request`, as a line of JSON
-    fleet → command    a `Grant`, once the components run
+    command → fleet    a `LeaseRequest`, as a line of JSON
+    fleet → command    a `LeaseGrant`, once the components run
     command → fleet    end of file, when the command is done
     fleet → command    end of file: at once, or after the last lease when the fleet has ended
 """
@@ -37,7 +37,7 @@ _QUIET_SECONDS = 30.0
 Say = Callable[[str], None]
 
 
-class Request(msgspec.Struct, frozen=True):
+class LeaseRequest(msgspec.Struct, frozen=True):
     """The components that a command needs."""
 
     components: tuple[str, ...]
@@ -45,7 +45,7 @@ class Request(msgspec.Struct, frozen=True):
     """For components that don't run yet: a second terminal may have other keys and another PATH."""
 
 
-class Grant(msgspec.Struct, frozen=True):
+class LeaseGrant(msgspec.Struct, frozen=True):
     """The fleet's answer to a request."""
 
     running: frozenset[str]
@@ -92,7 +92,7 @@ def has_history(settings: Settings) -> bool:
 
 
 @contextmanager
-def lease(settings: Settings, components: Sequence[str], say: Say) -> Iterator[Grant | None]:
+def lease(settings: Settings, components: Sequence[str], say: Say) -> Iterator[LeaseGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
     Yields None if there is a standing fleet, which needs no lease.
@@ -138,12 +138,12 @@ class _Wait:
             self._say(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
 
 
-def _request(settings: Settings, components: Sequence[str]) -> Request:
+def _request(settings: Settings, components: Sequence[str]) -> LeaseRequest:
     # The fleet may have another working directory.
     paths = {b"CONVOY_ROLES": settings.roles, b"CONVOY_CACHE": settings.cache}
     absolute = {name: bytes(path.absolute()) for name, path in paths.items() if path is not None}
     parallel = {b"CONVOY_PARALLEL": b"%d" % settings.parallel}
-    return Request(tuple(components), {**os.environb, **absolute, **parallel})
+    return LeaseRequest(tuple(components), {**os.environb, **absolute, **parallel})
 
 
 def _connect_or_start(
@@ -191,7 +191,7 @@ def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket
         )
 
 
-def _ask(connection: socket.socket, request: Request, wait: _Wait) -> Grant | None:
+def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> LeaseGrant | None:
     """Send a request, and wait for its answer. None if the fleet ends instead."""
     line = b""
     with suppress(ConnectionError):
@@ -203,7 +203,7 @@ def _ask(connection: socket.socket, request: Request, wait: _Wait) -> Grant | No
                 line += received
             except BlockingIOError:
                 wait.pause()
-        return msgspec.json.decode(line, type=Grant)
+        return msgspec.json.decode(line, type=LeaseGrant)
     return None
 
 

@@ -13,7 +13,7 @@ _CENTRAL = "central"
 
 
 @dataclass(frozen=True, slots=True)
-class Repositories:
+class MavenRepositories:
     """The places that Maven would look in."""
 
     local: Path
@@ -23,7 +23,7 @@ class Repositories:
     """The mirror's login."""
 
 
-def find_repositories(environment: Mapping[str, str]) -> Repositories:
+def find_repositories(environment: Mapping[str, str]) -> MavenRepositories:
     """Read the user's settings, then those of the installed Maven. MVNW_REPOURL overrides their mirror.
 
     Raises:
@@ -37,15 +37,15 @@ def find_repositories(environment: Mapping[str, str]) -> Repositories:
         raise BadInput("Maven's settings.xml", f"it is not valid XML: {error}", "Correct it") from error
     local = Path(settings.findtext("localRepository") or user.home / ".m2" / "repository")
     if url := environment.get("MVNW_REPOURL"):
-        return Repositories(local, url)
+        return MavenRepositories(local, url)
     mirror = _mirror_of_central(settings.findall("mirrors/mirror"))
     if mirror is None:
-        return Repositories(local)
+        return MavenRepositories(local)
     servers = (
         one for one in settings.findall("servers/server") if one.findtext("id") == mirror.findtext("id")
     )
     login = next(map(server_login, servers), "")
-    return Repositories(local, mirror.findtext("url", ""), {"Authorization": login} if login else {})
+    return MavenRepositories(local, mirror.findtext("url", ""), {"Authorization": login} if login else {})
 
 
 def _mirror_of_central(mirrors: Sequence[Element]) -> Element | None:

@@ -18,7 +18,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.connection import Connection, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.local.leases import Grant, Request, socket_address
+from codeconvoy.orchestrator.local.leases import LeaseGrant, LeaseRequest, socket_address
 from codeconvoy.orchestrator.local.local_fleet import (
     child_environment,
     is_projected,
@@ -91,7 +91,7 @@ class OnDemandFleet:
         self._leases.add(writer)
         try:
             with suppress(ConnectionError, asyncio.IncompleteReadError):
-                request = msgspec.json.decode(await reader.readuntil(), type=Request)
+                request = msgspec.json.decode(await reader.readuntil(), type=LeaseRequest)
                 began = time.monotonic()
                 while not (self._stop.is_set() or reader.at_eof()):
                     if (
@@ -110,14 +110,14 @@ class OnDemandFleet:
                     os.dup(writer.get_extra_info("socket").fileno())
             writer.close()
 
-    def _start_missing(self, request: Request) -> list[Child]:
+    def _start_missing(self, request: LeaseRequest) -> list[Child]:
         """Return the processes of the requested components. Workers never share one with the folds."""
         missing = [name for name in dict.fromkeys(request.components) if name not in self._children]
         self._start("core", 1, [name for name in missing if name in FOLDS], request)
         self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
         return [self._children[name] for name in request.components]
 
-    def _start(self, name: str, stage: int, components: Sequence[str], request: Request) -> None:
+    def _start(self, name: str, stage: int, components: Sequence[str], request: LeaseRequest) -> None:
         if components:
             number = sum(child.service.stage == stage for child in self._supervisor.children)
             service = local_service(self._settings.data.resolve(), name, ("host", *components), stage, number)
@@ -125,13 +125,13 @@ class OnDemandFleet:
             child = self._supervisor.add(service, child_environment(self._settings, self._connection, given))
             self._children |= dict.fromkeys(components, child)
 
-    async def _try_grant(self, fleet: Fleet, children: Sequence[Child], began: float) -> Grant | None:
+    async def _try_grant(self, fleet: Fleet, children: Sequence[Child], began: float) -> LeaseGrant | None:
         """The answer to a request for these processes; None while they start."""
         running = frozenset(self._children)
         for child in children:
             if child.state is State.CRASH_LOOP:
-                return Grant(running, (f"{child.service.name} {child.said}", f"See {child.service.log}"))
+                return LeaseGrant(running, (f"{child.service.name} {child.said}", f"See {child.service.log}"))
             if child.status and child.status.problems and time.monotonic() - began > _RECOVER_SECONDS:
-                return Grant(running, ("; ".join(child.status.problems), f"See {child.service.log}"))
+                return LeaseGrant(running, ("; ".join(child.status.problems), f"See {child.service.log}"))
         is_up = self._has_topics.is_set() and all(child.status is not None for child in children)
-        return Grant(running) if is_up and await is_projected(fleet) else None
+        return LeaseGrant(running) if is_up and await is_projected(fleet) else None

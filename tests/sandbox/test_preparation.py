@@ -57,7 +57,8 @@ def test_a_command_runs_once_for_what_it_has_read(project):
         ("cp src/a.py ~/out", "src/a.py"),
         ("ln src/a.py x.so; ln -sf $PWD/x.so ~/out", "src/a.py"),
         ("git show HEAD:src/a.py > ~/out", "src/a.py"),
-        ("[ ~/out -nt src/a.py ] || cp src/a.py ~/out", "src/a.py"),
+        ("mkdir -p ~/.cache; cp -u src/a.py ~/.cache; cp ~/.cache/a.py ~/out", "src/a.py"),
+        ("[ -e ~/out ] || cp src/a.py ~/out", "src/a.py"),  # as pip skips a version that is installed
         ("cat src/* | tail -1 > ~/out", "src/new.py"),
         ("{ [ -e flag ] && echo oops || echo good; } > ~/out", "flag"),
     ],
@@ -74,14 +75,24 @@ def test_a_check_sees_all_that_the_command_has_done_to_the_checkout(project):
 
 
 def test_a_new_run_begins_with_the_caches_of_the_base_and_of_no_other_agent(project, any_size):
-    command = "mkdir -p ~/cache; echo x > ~/cache/$(cat uv.lock)"
+    command = "mkdir -p ~/.cache; echo x > ~/.cache/$(cat uv.lock)"
     base = project.tree()
-    assert project.check("ls ~/cache", command) == "1"
+    assert project.check("ls ~/.cache", command) == "1"
     for version in "23":
         edited = base.with_file("uv.lock", version.encode())
-        assert project.check("ls ~/cache", command, edited).split() == ["1", version]
-    assert project.check("ls ~/cache", command) == "1"
-    assert {path.stat().st_nlink for path in project.root.glob("prepared/**/cache/1")} == {3}
+        assert project.check("ls ~/.cache", command, edited).split() == ["1", version]
+    assert project.check("ls ~/.cache", command) == "1"
+    assert {path.stat().st_nlink for path in project.root.glob("prepared/**/.cache/1")} == {3}
+
+
+def test_a_new_run_finds_nothing_installed(project, any_size):
+    plant(project.home, {"kept": ""})
+    command = f"""set -e; cat uv.lock; cd; mkdir -p .cache/pypoetry go/pkg; ln -sT {project.home} .cargo
+        mkdir tools go/bin .cache/pypoetry/virtualenvs; echo ran | tee -a go/pkg/log tools/log"""
+    project.prepare(command)
+    project.world.edit({"uv.lock": b"2\n"})
+    assert project.check("wc -l < ~/go/pkg/log; wc -l < ~/tools/log", command) == "2\n1"
+    assert os.listdir(project.home) == ["kept"]
 
 
 def test_each_sandbox_may_move_and_remove_its_own(project, any_size):

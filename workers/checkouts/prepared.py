@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.checkouts.download_caches import keep_only_caches
 from codeconvoy.workers.checkouts.prepare_inputs import Inputs
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT, HOME
@@ -57,8 +58,9 @@ class Prepared:
         await self.install(sandbox)
 
     async def install_caches(self, sandbox: Sandbox) -> None:
-        """Add only the home, for another run of the command."""
+        """Add only the caches in the home, for another run of the command."""
         await self._add(sandbox, (HOME,))
+        await sandbox.in_thread(keep_only_caches, sandbox.home)
 
     async def _add(self, sandbox: Sandbox, parts: tuple[str, ...]) -> None:
         layers = [path for part in parts if (path := self.directory / LAYER / part).exists()]

@@ -221,3 +221,23 @@ def test_malformed_settings_are_reported_without_their_text(tmp_path):
     plant(tmp_path, {".pip/pip.conf": PASSWORD})
     [problem] = find_toolchains({"HOME": str(tmp_path)}).problems
     assert "pip.conf" in problem and PASSWORD not in problem
+
+
+def test_the_settings_of_an_installation_are_read(tmp_path):
+    files = {
+        "env/pip.conf": f"[global]\nindex-url=https://me:{PASSWORD}@p.test/simple",
+        "node/bin/node": "#!/bin/sh",
+        "node/etc/npmrc": "registry=https://n.test/\n//n.test/:_authToken=word",
+    }
+    plant(tmp_path, files)
+    variables = {"HOME": str(tmp_path), "VIRTUAL_ENV": f"{tmp_path}/env", "PATH": f"{tmp_path}/node/bin"}
+    logins = {one.origin.host: one.authorization for one in find_toolchains(variables).web.mirrors}
+    assert (logins["p.test"], logins["n.test"]) == (LOGIN, "Bearer word")
+
+
+@pytest.mark.parametrize("spell", [str, Path.as_uri])
+def test_a_folder_of_packages_may_have_a_space_in_its_name(tmp_path, spell):
+    wheels = tmp_path / "my wheels"
+    plant(tmp_path, {f"my wheels/{WHEEL}": "", "my/notes": ""})
+    plant(tmp_path, {".config/uv/uv.toml": f'find-links = ["{spell(wheels)}"]'})
+    assert find_toolchains({"HOME": str(tmp_path)}).paths == (str(wheels),)

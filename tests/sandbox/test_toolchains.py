@@ -1,5 +1,6 @@
 """A sandbox finds the user's tools in the user's order, and none of the secrets beside them."""
 
+import json
 import venv
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.operations.sandbox_view import describe_view
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.toolchains import toolchains
 from tests.support.preparing import Project, plant
 
 SECRET = "canary-4711"
@@ -111,6 +113,50 @@ def test_an_activated_environment_takes_packages_and_imports_the_project_from_th
     install = f"echo \"print('new')\" > $({PURELIB})/new.py"
     assert project.check("runner; . task", install).split() == ["old", "new", "edited", "edited"]
     assert not (packages / "new.py").exists()
+
+
+@pytest.fixture
+def activated(project):
+    environment = project.home / "my env"
+    venv.create(environment, symlinks=True)
+    return environment
+
+
+def test_a_copy_of_the_project_in_the_users_environment_is_not_imported(project, activated):
+    [packages] = activated.glob("lib/*/site-packages")
+    plant(packages, {"corp/other.py": "print('other')", "corp/shop/__init__.py": ""})
+    project.use(activated / "bin", VIRTUAL_ENV=str(activated))
+    imports = "python -c 'import corp.other, corp.shop'"
+    assert project.check(imports, "true") == "other"
+    clone = project.root / project.preparations.toolchains_for(project.tree()).project
+    installed = {
+        "corp/shop/__pycache__/__init__.pyc": "",
+        "shop-1.dist-info/direct_url.json": json.dumps({"url": clone.as_uri(), "dir_info": {}}),
+        "shop-1.dist-info/RECORD": "corp/shop/__init__.py,,\n../../../bin/shop,,\n",
+    }
+    plant(packages, installed)
+    assert "No module named 'corp.shop'" in project.check(f"! {imports}", "true")
+
+
+def test_activating_again_changes_nothing_and_shows_no_secret(project, activated):
+    plant(activated, dict.fromkeys(["bin/activate", "bin/postactivate"], script(f"export KEY={SECRET}")))
+    project.use(activated / "bin", VIRTUAL_ENV=str(activated))
+    look = f"grep -r {SECRET} ~ '{activated}'; . $VIRTUAL_ENV/bin/activate && echo active"
+    assert project.check(look) == "active"
+
+
+def test_rustup_does_not_try_to_write_to_its_home(project):
+    plant(project.home, {"bin/rustup": script("echo $RUSTUP_AUTO_INSTALL"), ".rustup/settings.toml": ""})
+    project.use(project.home / "bin")
+    assert project.check("rustup") == "0"
+
+
+@pytest.mark.parametrize("is_root", [False, True])
+def test_tools_that_only_root_can_read_are_reported(project, activated, monkeypatch, is_root):
+    monkeypatch.setattr(toolchains, "_runs_commands_as_nobody", lambda: is_root)
+    activated.chmod(0o700)
+    project.use(activated / "bin")
+    assert (str(activated) in str(project.preparations.toolchains.problems)) == is_root
 
 
 def test_settings_add_paths_and_variables(project, monkeypatch):

@@ -2,9 +2,11 @@
 
 import configparser
 import re
+import shutil
 import tomllib
 from base64 import b64decode
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Any
 
 import tomli_w
@@ -38,9 +40,11 @@ _ASSIGNMENT = re.compile(r"(?m)^[ \t]*([^\s#;=]+)[ \t]*=[ \t]*(.*?)[ \t]*$")
 def read_pip(settings: ToolSettings) -> None:
     """Read pip.conf and the variables `PIP_…`."""
     parser = configparser.RawConfigParser(strict=False)
+    activated = settings.environment.get("VIRTUAL_ENV") or settings.environment.get("CONDA_PREFIX")
     for text in read_existing(
         *("/etc/xdg/pip/pip.conf", "/etc/pip.conf", settings.home / ".pip/pip.conf"),
         settings.locate("XDG_CONFIG_HOME", ".config") / "pip/pip.conf",
+        f"{activated}/pip.conf" if activated else "",
         settings.locate("PIP_CONFIG_FILE", ""),
     ):
         parser.read_string(text)
@@ -90,7 +94,11 @@ def read_npm(settings: ToolSettings) -> None:
     """Read .npmrc, which pnpm and Yarn 1 use too, and the variables `npm_config_…`."""
     given = settings.variables_with("NPM_CONFIG_")
     own = settings.home / given.get("userconfig", ".npmrc")
-    text = "\n".join(read_existing("/etc/npmrc", "/usr/etc/npmrc", "/usr/local/etc/npmrc", own))
+    node = shutil.which("node", path=settings.environment.get("PATH", ""))
+    installed = given.get("globalconfig") or (
+        Path(node).resolve().parent.parent / "etc/npmrc" if node else ""
+    )
+    text = "\n".join(read_existing("/etc/npmrc", "/usr/etc/npmrc", "/usr/local/etc/npmrc", installed, own))
     text = re.sub(r"\$\{(\w+)\??\}", lambda name: settings.environment.get(name[1], ""), text)
     found = {key: value.strip("\"'") for key, value in _ASSIGNMENT.findall(text)} | given
     settings.add_certificates(found.get("cafile", ""))

@@ -5,12 +5,13 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.parse import unquote
 
 from codeconvoy.workers.toolchains.mirrors import Mirror
 
 _URL = re.compile(r"https?://(?:[^\s/]*@)?[^\s,|]+")
 _LOGIN = re.compile(r"(?<=://)[^\s/]*@")
-_LOCAL_PATH = re.compile(r"(?:\A|(?<=[\s,|]))(?:file://)?(/[^\s,|]+)")
+_LOCAL_PATH = re.compile(r"(?:\A|(?<=[\s,|]))(file://)?(/[^\s,|]+)")
 
 
 @dataclass(slots=True)
@@ -43,7 +44,12 @@ class ToolSettings:
     def add_sources(self, value: str, authorization: str = "") -> str:
         """Record the mirrors and local directories in a setting, and return it without logins."""
         self.mirrors += [Mirror.of(url, authorization) for url in _URL.findall(value)]
-        self.paths += map(Path, _LOCAL_PATH.findall(value))
+        if os.path.isabs(value) and os.path.exists(value):  # its spaces separate nothing
+            self.paths.append(Path(value))
+        else:
+            self.paths += [
+                Path(unquote(path) if scheme else path) for scheme, path in _LOCAL_PATH.findall(value)
+            ]
         return _LOGIN.sub("", value)
 
     def add_certificates(self, name: str) -> None:

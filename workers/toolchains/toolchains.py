@@ -4,7 +4,9 @@ import configparser
 import json
 import netrc
 import os
+import re
 import shutil
+import stat
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -26,7 +28,7 @@ from codeconvoy.workers.toolchains.programs import (
     outermost,
     paths_for,
 )
-from codeconvoy.workers.toolchains.tool_settings import ToolSettings
+from codeconvoy.workers.toolchains.tool_settings import ToolSettings, read_existing
 
 CERTIFICATE_VARIABLES = (
     *("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "PIP_CERT"),
@@ -39,8 +41,9 @@ _INSTALLED_IN_HOME = (".local/bin", ".cargo/bin", "go/bin")
 _PREFIX_VARIABLES = ("JAVA_HOME", "MAVEN_HOME", "M2_HOME", "GRADLE_HOME", "GOROOT", "CONDA_PREFIX")
 _PLAIN_VARIABLES = (
     *("LANG", "LC_ALL", "TZ", "CC", "CXX", "CFLAGS", "CXXFLAGS", "CPPFLAGS", "LDFLAGS", "RUSTFLAGS"),
-    *("RUSTUP_TOOLCHAIN", "RUSTUP_AUTO_INSTALL", "PYENV_ROOT", "PYENV_VERSION", "RBENV_VERSION", "NODE_ENV"),
+    *("RUSTUP_TOOLCHAIN", "PYENV_ROOT", "PYENV_VERSION", "RBENV_VERSION", "NODE_ENV"),
 )
+_CAP_SETUID = 1 << 7
 _MANAGED = (
     ("rustup", "RUSTUP_HOME", ("HOME", ""), ".rustup", ("toolchains", "settings.toml")),
     ("uv", "UV_PYTHON_INSTALL_DIR", ("XDG_DATA_HOME", ".local/share"), "uv/python", ("*-*",)),
@@ -74,6 +77,8 @@ class Toolchains:
         """Return the variables, PATH included, for a sandbox whose programs have this home."""
         folders = [*(f"{home}/{name}" for name in _INSTALLED_IN_HOME), *self.search_path, *_LAST_ON_PATH]
         variables = {"npm_config_prefix": f"{home}/.local"}
+        if "RUSTUP_HOME" in self.variables:  # otherwise even `cargo --version` writes to that directory
+            variables["RUSTUP_AUTO_INSTALL"] = "0"
         if self.virtual_environment is not None:
             own = variables["VIRTUAL_ENV"] = f"{home}/{python_packages.ENVIRONMENT}"
             folders.insert(folders.index(f"{self.virtual_environment}/bin"), f"{own}/bin")
@@ -84,14 +89,16 @@ class Toolchains:
         for path, text in self.settings_files.items():
             yield path, text.encode(), Mode.FILE
         if self.virtual_environment is not None:
-            yield from python_packages.extend_environment(self.virtual_environment, home)
+            yield from python_packages.extend_environment(self.virtual_environment, home, self.project)
         if self.user_packages is not None:
-            yield from python_packages.import_packages(self.user_packages, ".local")
+            yield from python_packages.import_packages(self.user_packages, ".local", home, self.project)
 
     def fingerprint(self) -> str:
-        """Return a hash that changes if a setting changes, or a program on the PATH is added or replaced."""
+        """Return a hash that changes if a setting changes, or a program or a package is added or replaced."""
         # pyenv rewrites its shims whenever a shell starts.
         watched = [path for path in (*self.search_path, *self.paths) if not path.endswith("/shims")]
+        if self.virtual_environment is not None:
+            watched += map(str, matching(self.virtual_environment, [python_packages.SITE_PACKAGES]))
         times = [
             (path, os.stat(path).st_mtime_ns)
             for path in watched
@@ -145,12 +152,16 @@ def find_toolchains(
         and not any(is_below(path, [folder]) for path in shown)
         and len(list(matching(folder, ["*"]))) > MAX_SINGLE_PROGRAMS
     ]
+    problems += _report_unreadable(shown)
     activated = Path(environment.get("VIRTUAL_ENV", ""))
     is_activated = activated / "bin" in folders and os.path.exists(activated / "pyvenv.cfg")
+    secrets = [path for folder in filter(os.path.isdir, {*folders, *found}) for path in find_secrets(folder)]
+    if is_activated:
+        secrets += matching(activated, python_packages.ACTIVATION_SCRIPTS)
     return Toolchains(
         search_path=search_path,
         paths=shown,
-        hidden=_find_hidden([*folders, *found], shown, paths),
+        hidden=_find_hidden(secrets, shown, paths),
         variables=settings.variables,
         settings_files=settings.files,
         virtual_environment=activated if is_activated else None,
@@ -204,12 +215,24 @@ def _managed_toolchains(settings: ToolSettings) -> Iterator[Path]:
                 yield path
 
 
-def _find_hidden(folders: Sequence[Path], shown: Sequence[str], wanted: Sequence[str]) -> tuple[str, ...]:
+def _report_unreadable(shown: Sequence[str]) -> Iterator[str]:
+    """Yield a problem if commands can't read some of the paths, as after an installation with umask 077."""
+    private = [path for path in filter(os.path.exists, shown) if not os.stat(path).st_mode & stat.S_IROTH]
+    if private and _runs_commands_as_nobody():
+        yield (
+            f"a root worker runs commands as nobody, who can't read {', '.join(map(repr, private))}. "
+            "Allow that with `chmod -R o+rX`, or start the worker as an ordinary user"
+        )
+
+
+def _runs_commands_as_nobody() -> bool:
+    capabilities = re.search(r"CapEff:\s*(\w+)", "".join(read_existing("/proc/self/status")))
+    return bool(capabilities and int(capabilities[1], 16) & _CAP_SETUID)
+
+
+def _find_hidden(files: Sequence[Path], shown: Sequence[str], wanted: Sequence[str]) -> tuple[str, ...]:
     """Return each path at which a sandbox would see a file with secrets, unless a setting names that file."""
-    secrets = {
-        path.resolve() for folder in set(filter(os.path.isdir, folders)) for path in find_secrets(folder)
-    }
-    secrets -= {Path(path).resolve() for path in wanted}
+    secrets = {path.resolve() for path in files} - {Path(path).resolve() for path in wanted}
     mounts = {Path(path): Path(path).resolve() for path in (*shown, "/usr")}
     return tuple(
         sorted(

@@ -71,6 +71,17 @@ def test_without_a_preflight_an_agent_can_write_the_check(convoy):
     ).good()
 
 
+def test_an_agent_gets_the_bases_result_if_a_landed_change_has_broken_prepare(convoy, web):
+    # The first edit lands because the check fails without it, too.
+    commands = ("--prepare", "grep old a.txt && mkdir deps && cp a.txt deps", "--check", "test -f b.txt")
+    goals = ("RUN echo broken > a.txt", "RUN cat a.txt deps/a.txt > b.txt")
+    job = convoy("run", "--agent", "script", "--parallel", "1", *commands, *goals, "-o", "json").json()
+    assert git(web, "show", f"{job['branch']}:web/b.txt") == "broken\nold"
+    assert job["status"] == "failed"
+    assert "grep old a.txt" in job["reason"]
+    assert "the result of the base commit" in convoy("output", job["job_id"]).good().out
+
+
 def test_output_larger_than_a_record_is_whole_and_without_secrets(convoy):
     check = "cat key; echo; test -f b || seq -f %099.0f 90000"
     job = convoy("run", "--agent", "script", "--check", check, "RUN touch b", "-o", "json").good().json()

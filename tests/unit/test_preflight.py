@@ -12,9 +12,15 @@ from codeconvoy.workers.tasks.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.preflight import run_preflight
 from tests.support.git_repos import repository
 
+FILES = {
+    "test.sh": b"true\n",
+    "requirements.txt": b"Some-Library>=1\n",
+    "package.json": b'{"dependencies": {"left-pad": "^1"}, "devDependencies": {"@shop/kit": "2"}}',
+}
+
 
 def preflight(tmp_path, check, prepare="", directory="", seconds=60):
-    repo = repository(tmp_path / "repo", {"test.sh": b"true\n", "requirements.txt": b"Some-Library>=1\n"})
+    repo = repository(tmp_path / "repo", FILES)
     settings = load_settings(cache=tmp_path / "cache")
     commands = local_commands(settings, directory, CommandLog())
     return asyncio.run(
@@ -40,6 +46,35 @@ def test_a_check_that_cannot_start_has_a_cause_and_a_remedy(tmp_path, check, cau
     assert not result.executed
     assert cause in result.reason
     assert remedy in result.remedy
+
+
+@pytest.mark.parametrize(
+    ("code", "has_started"),
+    [
+        ("require('left-pad')", False),
+        ("require('left-pad/lib/x')", False),
+        ("import('@shop/kit/x')", False),
+        ("require('not-declared')", True),
+        ("require('./left-pad')", True),
+    ],
+)
+def test_node_cannot_start_without_a_declared_package(tmp_path, code, has_started):
+    result = preflight(tmp_path, f'node -e "{code}"')
+    assert "Cannot find" in result.reason
+    assert result.executed == has_started
+
+
+def test_a_wrong_path_in_an_installed_package_is_a_failing_check(tmp_path):
+    check = "node -e \"require('left-pad/gone')\""
+    result = preflight(tmp_path, check, prepare="mkdir -p node_modules/left-pad")
+    assert (result.executed, result.passed) == (True, False)
+
+
+def test_what_the_sandbox_lacks_is_reported_even_if_the_check_passes(tmp_path, monkeypatch):
+    monkeypatch.setenv("CONVOY_SANDBOX_PATHS", str(tmp_path / "sdk"))
+    result = preflight(tmp_path, "true")
+    assert result.passed
+    assert "sdk' does not exist" in result.reason
 
 
 def test_a_failing_check_has_started(tmp_path):

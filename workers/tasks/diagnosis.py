@@ -56,6 +56,8 @@ _NOT_INSTALLED = (
     (r"ModuleNotFoundError: No module named '(?P<name>\w+)'", _PACKAGE),
     (r"Cannot find (?:module|package) '(?P<name>(?:@[\w.-]+/)?\w[\w.-]*)'", _PACKAGE),
 )
+_FILE_NOT_INSTALLED = ((r"Cannot find module '(?P<name>(?:@[\w.-]+/)?\w[\w.-]*)/", _PACKAGE),)
+"""If the package may be installed, this can also be a wrong import that the job is to fix."""
 _MANIFEST = re.compile(r"(?:.*/)?(?:package\.json|pyproject\.toml|setup\.(?:py|cfg))|.*requirements.*\.txt")
 _REQUIREMENT = re.compile(r"""(?m)(?:^[ \t]*|["'])([@\w][\w./-]*) *(?=["'<>=~!;\[\r]|$)""")
 _HINTS = (
@@ -76,13 +78,16 @@ class Diagnosis:
     has_started: bool = True
 
 
-def diagnose_check(command: str, exit_code: int, output: str, packages: Container[str] = ()) -> Diagnosis:
+def diagnose_check(
+    command: str, exit_code: int, output: str, packages: Container[str] = (), *, is_prepared: bool = True
+) -> Diagnosis:
     """Explain a failed check, and decide whether it has started at all.
 
     `packages` are those that the project declares. Any other missing module may be the job's to write.
     """
     output = without_colours(output).strip()
-    if found := _search(_CANNOT_START, command, output) or _search(_NOT_INSTALLED, packages, output):
+    not_installed = _NOT_INSTALLED if is_prepared else _NOT_INSTALLED + _FILE_NOT_INSTALLED
+    if found := _search(_CANNOT_START, command, output) or _search(not_installed, packages, output):
         return Diagnosis(*found, has_started=False)
     remedy = {_NOT_EXECUTABLE: _EXECUTABLE, _NOT_FOUND: _PROGRAM}.get(exit_code)
     last_line = output.rpartition("\n")[2].strip()[:MAX_CAUSE_CHARS] or "no output"

@@ -49,10 +49,12 @@ async def run_preflight(
         reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
     else:
         packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
-        found = diagnose_check(check, code, output, packages)
+        found = diagnose_check(check, code, output, packages, is_prepared=bool(prepare))
         executed, remedy = found.has_started or outcome.tests_passed > 0, missing + found.remedy
         what = "fails before any change" if executed else "can't start"
         reason = f"the check {what} (exit status {code}): {found.cause}"
+    # Even a check that passes may have used another tool or mirror than the user's shell.
+    reason += "".join(f"\nWarning: {problem}" for problem in commands.preparations.toolchains.problems)
     return Checked(
         passed=code == 0, executed=executed, exit_code=code, detail=output, reason=reason, remedy=remedy
     )

@@ -1,6 +1,7 @@
 """A workspace around a real repository, with checkouts of it."""
 
 import asyncio
+import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -53,3 +54,10 @@ def shell(directory: Path, script: str) -> str:
     return git(
         directory, "-c", "protocol.file.allow=always", "-c", f"alias.script=!set -e; {script}", "script"
     )
+
+
+def as_agent(checkout: Checkout, script: str) -> None:
+    """Run a script in a checkout. `c NAME` appends to that file, and commits under that title."""
+    commit = 'c() { echo x >> "$1"; git add -A; git commit -qm "$@"; }'
+    environment = {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_EDITOR": "true"}
+    subprocess.run(["sh", "-ec", f"{commit}; {script}"], cwd=checkout.path, env=environment, check=True)

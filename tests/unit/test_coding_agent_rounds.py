@@ -23,7 +23,7 @@ from codeconvoy.workers.tasks import coding_agent_work
 from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
 from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
 from tests.support import contexts
-from tests.support.checkout_world import CheckoutWorld
+from tests.support.checkout_world import CheckoutWorld, as_agent
 
 Script = Callable[[Path], object]
 
@@ -360,3 +360,29 @@ def test_a_rebased_draft_keeps_newer_edits_that_its_agent_has_not_read(tmp_path)
     assert (conflicts, changed) == ({}, ["two.py"])
     assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
     assert agent.content("two.py") == two(3, 2)
+
+
+def begin_after(tmp_path, script):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    work = agent.begin(lambda root: None)
+    as_agent(work.checkout, script)
+    return agent, work
+
+
+def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
+    _, work = begin_after(tmp_path, "echo x > half; git stash -u; c rest")
+    with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):
+        asyncio.run(work.run(None))
+    assert "git stash drop" in work.told
+
+
+def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
+    agent, work = begin_after(tmp_path, "c mine; git switch -c try")
+    agent.world.edit({"theirs": b"1\n"})
+    asyncio.run(work._news(Progress()))
+    as_agent(work.checkout, "git switch main; git branch -D try")
+    agent.world.edit({"later": b"1\n"})
+    asyncio.run(work._news(Progress()))
+    work.script = lambda root: "`git merge" in work.told and as_agent(work.checkout, work.told.split("`")[1])
+    assert [edit.path for edit in asyncio.run(work.run(None)).edits] == ["mine"]

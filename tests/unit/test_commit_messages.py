@@ -1,18 +1,10 @@
 """The commit message of a coding agent's work comes from its commits, else from the goal."""
 
-import subprocess
-
 import pytest
 
 from codeconvoy.workers.agents.coding.commit_message import commit_message
 from codeconvoy.workers.checkouts.own_commits import own_commit_messages
-from tests.support.checkout_world import CheckoutWorld, move
-
-
-def shell(checkout, script):
-    commit = 'c() { echo x >> "$1"; git add -A; git commit -qm "$@"; }'
-    environment = {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_EDITOR": "true"}
-    subprocess.run(["sh", "-ec", f"{commit}; {script}"], cwd=checkout.path, env=environment, check=True)
+from tests.support.checkout_world import CheckoutWorld, as_agent, move
 
 
 @pytest.mark.parametrize(
@@ -34,17 +26,17 @@ def shell(checkout, script):
 )
 def test_the_commits_that_an_agent_has_kept_are_found(tmp_path, script, messages):
     checkout = CheckoutWorld(tmp_path, {"a": b"1\n"}).open()
-    shell(checkout, script)
+    as_agent(checkout, script)
     assert own_commit_messages(checkout.path) == messages
 
 
 def test_messages_outlast_a_move_of_the_checkout(tmp_path):
     place = CheckoutWorld(tmp_path, {"a": b"1\n"})
     checkout = place.open()
-    shell(checkout, "c one -m why")
+    as_agent(checkout, "c one -m why")
     place.world.edit({"a": b"2\n"})
     assert move(checkout, 1).snapshot == 1
-    shell(checkout, "git commit -q --amend --no-edit; c two")
+    as_agent(checkout, "git commit -q --amend --no-edit; c two")
     assert own_commit_messages(checkout.path) == ["one\n\nwhy", "two"]
 
 

@@ -120,7 +120,8 @@ class Checkout:
         self.path, self._tree, self._newer = path, tree, newer
         are_recorded = records_reads(path, time.time_ns())
         written = tree.write(path)
-        self._commit = tree.commit()
+        self.commits = [tree.commit()]
+        """The commit of each snapshot that it has held, the latest at the end."""
         self._index = IndexChanges(tree.committed)
         self._reads = Reads(are_recorded)
         self._reads.watch(written)
@@ -140,6 +141,10 @@ class Checkout:
     def tree(self) -> SnapshotTree:
         """The files of that snapshot."""
         return self._tree
+
+    @property
+    def _commit(self) -> str:
+        return self.commits[-1]
 
     def content_of(self, path: str) -> bytes | None:
         """What a file holds in the snapshot; None: no such file."""
@@ -455,7 +460,8 @@ class Checkout:
         for path in self._tree.submodules.keys() - tree.submodules.keys():
             directory.remove(f"{path}/.git")
         taken = [head for head in tree.history.heads if head not in self._tree.history.heads]
-        self._tree, self._commit = tree, tree.commit(before, *taken)
+        self._tree = tree
+        self.commits.append(tree.commit(before, *taken))
         branch, tip = current_branch(directory)
         committed, commit = tree, self._commit
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back

@@ -27,6 +27,8 @@ from codeconvoy.workers.agents.coding.judgement import (
     failed_check,
     failure_of,
     objection_to,
+    outdated_branch,
+    unapplied_work,
 )
 from codeconvoy.workers.agents.coding.presets import PresetValues, start_of
 from codeconvoy.workers.agents.coding.printed_events import Progress
@@ -38,6 +40,7 @@ from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
 from codeconvoy.workers.checkouts.own_commits import own_commit_messages
 from codeconvoy.workers.checkouts.prepared import Prepared
+from codeconvoy.workers.checkouts.side_work import find_side_work, find_undone
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.projection.protocol import Change, Workspaces
@@ -136,7 +139,11 @@ class AgentWork:
             conflicts = await self.checkout.mark_conflicts()
             made = await self.checkout.collect()
             flaws = await asyncio.to_thread(self._flaws, made, conflicts)
-            objection = objection_to(self.task, ended, made, flaws) or await self._failed_check(made)
+            objection = (
+                await asyncio.to_thread(self._missing_work, made)
+                or objection_to(self.task, ended, made, flaws)
+                or await self._failed_check(made)
+            )
             self.objection = objection.message if objection else ""
             if objection is None:
                 # The agent's work is done: if this failed, it would be done again, and paid again.
@@ -184,6 +191,13 @@ class AgentWork:
             if flaws := unreadable(edit.path, edit.content, () if before is None else (before,)):
                 found[edit.path] = (*found.get(edit.path, ()), *flaws)
         return found
+
+    def _missing_work(self, made: Collected) -> Objection | None:
+        """Object if the files lack work because of the agent's stashes or branches."""
+        if undone := find_undone(self.checkout, made.edits):
+            return outdated_branch(undone, self.checkout.commits[-1])
+        aside = find_side_work(self.checkout, made.edits)
+        return unapplied_work(aside) if aside else None
 
     async def _failed_check(self, made: Collected) -> Objection | None:
         """The check's failure, if it is the agent's."""
@@ -284,6 +298,9 @@ class AgentWork:
         workspace, snapshot = self.task.workspace, self.checkout.snapshot
         changes = await self.tools.workspaces.changes(workspace, snapshot)
         if not changes:
+            return ""
+        # A move would turn the old files of an outdated branch into the agent's own edits.
+        if await asyncio.to_thread(find_undone, self.checkout, made.edits):
             return ""
         moved = await self.checkout.move_to(changes[-1].number)
         known = dict.fromkeys((*made.reads, *(edit.path for edit in made.edits)), snapshot)
@@ -389,6 +406,10 @@ class AgentWork:
             made = await self.checkout.collect(MAX_DRAFT_BYTES)
             room = MAX_DRAFT_BYTES - sum(len(edit.content or b"") for edit in made.edits)
             left_out = await asyncio.to_thread(tuple, left_out_patches(self.checkout, made.left_out, room))
+            room -= sum(len(file.patch) for file in left_out)
+            for file in await asyncio.to_thread(find_side_work, self.checkout, made.edits):
+                room -= len(file.patch)
+                left_out += (file if room >= 0 else msgspec.structs.replace(file, patch=b""),)
             proposed = await self._proposed(made)
         writer, redact = self.tools.writer, self.tools.redact
         draft = StoredResult(

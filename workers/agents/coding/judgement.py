@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from textwrap import shorten
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.presets import Preset
@@ -86,7 +87,7 @@ def objection_to(
     has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
     if made.left_out:
         named = messages.listed(messages.with_reasons(made.left_out))
-        brief = shorten(named, _MAX_NAMED_CHARS, placeholder=f" … ({len(made.left_out)} paths in all)")
+        brief = _brief(named, len(made.left_out))
         return Objection(
             f"what it made can't be taken: {brief}", messages.left_out_message(named), is_final=True
         )
@@ -97,6 +98,24 @@ def objection_to(
         )
         return Objection(reason, messages.no_change_message())
     return None
+
+
+def unapplied_work(files: Sequence[LeftOut]) -> Objection:
+    """Edits that are only in a stash or on another branch."""
+    named = messages.listed([f"{file.path} ({file.reason})" for file in files])
+    reason = f"it left edits outside its working tree: {_brief(named, len(files))}"
+    return Objection(reason, messages.side_work_message(named), is_final=True)
+
+
+def outdated_branch(paths: Sequence[str], commit: str) -> Objection:
+    """Files that lack the changes of others, which `commit` has."""
+    named = messages.listed(paths)
+    reason = f"it ended on an outdated branch, which would undo changes of {_brief(named, len(paths))}"
+    return Objection(reason, messages.undone_message(named, commit), is_final=True)
+
+
+def _brief(named: str, count: int) -> str:
+    return shorten(named, _MAX_NAMED_CHARS, placeholder=f" … ({count} paths in all)")
 
 
 def _excess(made: Collected) -> str:

@@ -149,6 +149,23 @@ def left_out_message(named: str) -> str:
     )
 
 
+def side_work_message(named: str) -> str:
+    """Ask the agent to apply or discard the work in its stashes and other branches."""
+    return (
+        f"Only the files of your working tree are taken, and they lack these edits: {named}. Apply those "
+        "that the task needs. Then remove each of these stashes and branches, with `git stash drop` or "
+        "`git branch -D`."
+    )
+
+
+def undone_message(named: str, commit: str) -> str:
+    """Ask the agent to bring an outdated branch up to date."""
+    return (
+        f"Your branch lacks the latest changes of others, so your work would undo them in: {named}. "
+        f"Commit your edits, and run `git merge {commit}`."
+    )
+
+
 def no_change_message() -> str:
     """No edits, and no word why."""
     return (

@@ -1,0 +1,143 @@
+"""Finds work that a checkout's files lack because a program has used stashes or branches.
+
+Only the files are proposed. They lack the program's work if that is in a stash or on another branch. They
+lack the work of others if the program has returned to a branch that it had left before that work arrived.
+"""
+
+import contextlib
+import os
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+import pygit2
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.proposals import LeftOut
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.git_directory import current_branch
+from codeconvoy.workers.checkouts.own_objects import OwnObjects, UnreadableObject
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.resolution.object_store import ObjectStore, object_store
+from codeconvoy.workers.sandbox.directory import Directory
+
+_MAX_REFS_BYTES = 64 * 1024**2
+_ID = re.compile("[0-9a-f]{40}")
+_STASH = "stash@{"
+
+
+def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequence[LeftOut]:
+    """Return each edit of a stash or of another branch that the files lack, with its patch."""
+    found: dict[tuple[str, Entry | None], LeftOut] = {}
+    edited = {edit.path: edit for edit in edits}
+    with Directory(checkout.path) as directory, object_store() as store:
+        objects = OwnObjects(directory, checkout.tree.history.store.repo)
+        merged = _held_commits(directory, objects)
+        for place, tip in _stashes_and_branches(directory).items():
+            try:
+                for old, new in _ranges(objects, place, tip, merged):
+                    for path, before, after in objects.changes(old, new):
+                        base, change = (
+                            _content(objects, before),
+                            FileChange(path, before, after, _content(objects, after)),
+                        )
+                        if not _is_applied(store, checkout, edited.get(path), base, change):
+                            found[path, after] = _left_out(path, f"in {place}", _patch(store, base, change))
+            except UnreadableObject:
+                found[place, None] = _left_out(place, "it is packed or too large to be read", b"")
+    return tuple(found.values())
+
+
+def find_undone(checkout: Checkout, edits: Collection[FileChange]) -> Sequence[str]:
+    """Return the files that only seem edited, because HEAD builds on an earlier snapshot of the checkout."""
+    *earlier, latest = checkout.commits
+    if not (earlier and edits):
+        return ()
+    with Directory(checkout.path) as directory, contextlib.suppress(UnreadableObject):
+        objects = OwnObjects(directory, checkout.tree.history.store.repo)
+        held = _held_commits(directory, objects)
+        base = next((commit for commit in reversed(checkout.commits) if commit in held), latest)
+        old = {(path, before) for path, before, _ in objects.changes(base, latest)}
+        return [edit.path for edit in edits if (edit.path, edit.after) in old]
+    return ()
+
+
+def _held_commits(directory: Directory, objects: OwnObjects) -> Collection[str]:
+    """Return the program's commits that HEAD contains, and the commits that they build on."""
+    waiting = _ID.findall(current_branch(directory)[1] or _text(directory, ".git/HEAD"))[:1]
+    held = set[str]()
+    while waiting:
+        if (name := waiting.pop()) not in held:
+            held.add(name)
+            with contextlib.suppress(UnreadableObject):
+                commit = objects.commit(name)
+                waiting += commit.parents if commit.is_own else ()
+    return held
+
+
+def _stashes_and_branches(directory: Directory) -> Mapping[str, str]:
+    """Return the commit of each stash and branch, by a name for messages."""
+    stashes = re.findall(rf"(?m)^{_ID.pattern} ({_ID.pattern}) ", _text(directory, ".git/logs/refs/stash"))
+    packed = re.findall(rf"(?m)^({_ID.pattern}) refs/heads/(.+)", _text(directory, ".git/packed-refs"))
+    tips = {f"{_STASH}{number}}}": tip for number, tip in enumerate(reversed(stashes))}
+    tips |= {f"branch {name}": tip for tip, name in packed}
+    with contextlib.suppress(OSError, RecursionError), directory.folder(".git/refs/heads") as heads:
+        for folder, _, files, _ in os.fwalk(dir_fd=heads):
+            for name in (f"{folder}/{file}".removeprefix("./") for file in sorted(files)):
+                if found := _ID.match(_text(directory, f".git/refs/heads/{name}", 40)):
+                    tips[f"branch {name}"] = found[0]
+    return tips
+
+
+def _text(directory: Directory, path: str, limit: int = _MAX_REFS_BYTES) -> str:
+    return os.fsdecode(directory.read(path, limit) or b"")
+
+
+def _ranges(objects: OwnObjects, place: str, tip: str, merged: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Yield the pairs of commits whose differences are the work of a stash or a branch."""
+    if place.startswith(_STASH):
+        parents = objects.commit(tip).parents
+        yield from ((head, tip) for head in parents[:1])
+        yield from (("", untracked) for untracked in parents[2:])
+        return
+    fork = tip
+    while fork and fork not in merged and (commit := objects.commit(fork)).is_own:
+        fork = next(iter(commit.parents), "")
+    if fork != tip:
+        yield fork, tip
+
+
+def _content(objects: OwnObjects, entry: Entry | None) -> bytes:
+    return b"" if entry is None or entry.mode is Mode.SUBMODULE else objects.read(entry.blob)
+
+
+def _is_applied(
+    store: ObjectStore, checkout: Checkout, edit: FileChange | None, base: bytes, change: FileChange
+) -> bool:
+    """Whether merging a change would leave its file as it is, as after `git stash apply` or a squash."""
+    now, before, after = (
+        edit.after if edit else checkout.tree.committed.get(change.path),
+        change.before,
+        change.after,
+    )
+    if now == after or now is None or after is None or after.mode is Mode.SUBMODULE:
+        return now == after
+    if before is not None and before.mode != after.mode != now.mode:
+        return False
+    content = (edit.content if edit and edit.content is not None else checkout.content_of(change.path)) or b""
+    return store.merge_file((base, content, change.content or b"")) == content
+
+
+def _patch(store: ObjectStore, base: bytes, change: FileChange) -> bytes:
+    store.add(base)
+    store.add(change.content or b"")
+    try:
+        return store.patch(
+            *(store.tree({change.path: entry} if entry else {}) for entry in (change.before, change.after))
+        )
+    except (pygit2.GitError, ValueError, KeyError):  # git refuses the name, or an object has a wrong id
+        return b""
+
+
+def _left_out(path: str, reason: str, patch: bytes) -> LeftOut:
+    path, reason = (text.encode(errors="backslashreplace").decode() for text in (path, reason))
+    return LeftOut(path=path, reason=reason, patch=patch)

@@ -14,6 +14,7 @@ from codeconvoy.schemas.results import Published
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import changed_since, read_contents
 from codeconvoy.workers.git.incoming import Lineage, contains, walk
+from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, open_source
@@ -42,7 +43,8 @@ async def audit_commits(
         source = await asyncio.to_thread(open_source, view.base.repository, view.base.commit, cache)
         numbers = await asyncio.to_thread(_commits, report, source, lineage, published.commit)
         tip = await asyncio.to_thread(branch_tip, source, published.branch)
-        if tip is None or not contains(source.repo, tip, published.commit):
+        is_there = tip is not None and contains(source.repo, tip, published.commit)
+        if not is_there and not await asyncio.to_thread(_is_kept, view, lineage, published, cache):
             what = (
                 f"branch {published.branch!a} does not contain {published.commit[:12]}, which was published"
             )
@@ -65,13 +67,29 @@ async def audit_commits(
 
 
 def _is_on_branch(repository: str, published: Published, cache: Path) -> bool:
+    source = _open_ref(repository, f"refs/heads/{published.branch}", cache)
+    return source is not None and contains(source.repo, source.commit, published.commit)
+
+
+def _is_kept(view: WorkspaceView, lineage: Lineage, published: Published, cache: Path) -> bool:
+    """Whether people have merged, squashed, amended or rebased the published work."""
+    # A feature branch may itself have been merged and deleted, so HEAD counts, too.
+    for ref in (f"refs/heads/{published.branch}", view.base.ref, "HEAD"):
+        if (source := _open_ref(view.base.repository, ref, cache)) is not None:
+            _, held = lineage.newest_in(source.repo, source.commit)
+            tasks = {one.task_id for one in lineage.changes[held : published.change] if not one.commit}
+            if is_merged(source.repo, published.commit, source.commit, tasks):
+                return True
+    return False
+
+
+def _open_ref(repository: str, ref: str, cache: Path) -> Source | None:
     try:
-        source = open_source(repository, f"refs/heads/{published.branch}", cache)
+        return open_source(repository, ref, cache)
     except BadInput as bad:
         if bad.field != "ref":
             raise
-        return False
-    return contains(source.repo, source.commit, published.commit)
+        return None
 
 
 def _commits(report: Report, source: Source, lineage: Lineage, tip: str) -> Sequence[int]:

@@ -122,6 +122,7 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
         case CloseAnswered():
             on_close_answered(step, payload)
         case CancelRequested(requested_by=who, reason=why):
+            step.change(is_cancel_requested=True)
             give_up(step, JobStatus.CANCELLED, f"cancelled by {who}" + (f": {why}" if why else ""))
 
 

@@ -283,6 +283,8 @@ class JobState(_State, frozen=True, kw_only=True):
     """The tasks that wait for an agent, in order."""
     trace: str = ""
     """The W3C `traceparent` of its submission. No rule of the fold looks at it."""
+    is_cancel_requested: bool = False
+    """Also set if its end was decided before. For the git worker: no rule of the fold looks at it."""
 
     @property
     def ended(self) -> bool:

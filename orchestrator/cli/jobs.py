@@ -178,7 +178,17 @@ def submit_job(
 
     job_id, workspace = with_fleet(work, prepares=True)
     if output is Output.JSON:
-        print_json({"job_id": job_id, "workspace": workspace, "tasks": len(looked.tasks)})
+        name = workspace or looked.spec.workspace
+        if not workspace:
+            stderr().print(f"Note: the fleet may still choose a later workspace than {name}")
+        print_json(
+            {
+                "job_id": job_id,
+                "workspace": name,
+                "workspace_is_final": bool(workspace),
+                "tasks": len(looked.tasks),
+            }
+        )
     else:
         _show_submitted(stderr(), looked, job_id, workspace)
         stdout().print(job_id)
@@ -265,7 +275,8 @@ def cancel_job(
 
     ended = with_fleet(work, writes=True)
     if ended.ended and ended.status is not JobStatus.CANCELLED:
-        stderr().print(f"The job had ended already: {ended.status}")
+        when = "has ended with another status" if ended.is_cancel_requested else "had ended already"
+        stderr().print(f"The job {when}: {ended.status}")
         raise typer.Exit(1)
 
 

@@ -31,7 +31,7 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
     """The handler of a service role. Call it in a running event loop."""
     if role == GIT_ROLE:
         access = WorkspaceAccess(parts.workspaces, parts.writer, parts.cache, parts.tracing, parts.identity)
-        return parts.handler(GitTasks(access))
+        return parts.handler(GitTasks(access, parts.jobs))
     if role == MERGE_ROLE:
         return parts.handler(MergeTasks(parts.files, parts.records))
     assert role == RUNNER_ROLE, role

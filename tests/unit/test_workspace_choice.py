@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.history.history import locate
-from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import partition_of
@@ -188,3 +188,41 @@ def test_agents_go_on_and_publishing_waits_while_the_result_branch_is_checked_ou
     git(repo, "switch", "main")
     assert jobs.end_of(job_id).status is JobStatus.SUCCEEDED
     assert pending(repo, branch) == ["one", "two"]
+
+
+def test_cancelling_ends_the_wait_for_a_checked_out_branch_and_keeps_the_work(repo, jobs):
+    branch, _ = jobs.run("one")
+    git(repo, "switch", branch)
+    job_id = jobs.submit("two", ref="main")
+
+    async def is_waiting():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job and any(state.troubles for state in job.tasks.values())
+
+    jobs.wait(jobs.fleet.until(is_waiting))
+    jobs.wait(jobs.fleet.tell(job_id, CancelRequested(requested_by="user")))
+    job = jobs.end_of(job_id)
+    assert job.status is JobStatus.FAILED
+    assert "is checked out" in job.reason and "convoy publish" in job.reason
+    git(repo, "switch", "main")
+    assert pending(repo, jobs.run("three")[0]) == ["one", "three", "two"]
+
+
+@pytest.mark.parametrize(
+    ("commands", "is_clean"),
+    [
+        ("merge --no-edit out; branch -d out", True),
+        ("merge --squash out; commit -m Squashed; branch -D out", True),
+        ("rebase main out", True),
+        ("switch out; mv two better; commit --amend --no-edit", True),
+        ("cherry-pick out; branch -D out", False),
+        ("branch -D out", False),
+    ],
+)
+def test_the_audit_finds_work_that_people_have_merged_or_rewritten(repo, jobs, commands, is_clean):
+    for name in ("one", "two"):
+        jobs.run(name, branch="out")
+    commit(repo, {"theirs": b"person"})
+    for command in commands.split(";"):
+        git(repo, *command.split())
+    assert jobs.audit().clean is is_clean

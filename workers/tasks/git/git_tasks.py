@@ -9,6 +9,7 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
+from codeconvoy.workers.projection.protocol import Jobs
 from codeconvoy.workers.tasks.git.import_files import import_files
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.revert import revert
@@ -19,8 +20,8 @@ from codeconvoy.workers.tasks.task_handler import Executor
 class GitTasks(Executor):
     """The `Executor` of the role `git`."""
 
-    def __init__(self, access: WorkspaceAccess) -> None:
-        self._access = access
+    def __init__(self, access: WorkspaceAccess, jobs: Jobs | None = None) -> None:
+        self._access, self._jobs = access, jobs
 
     @override
     async def execute(self, task: Task) -> ProposalPayload:
@@ -32,12 +33,18 @@ class GitTasks(Executor):
                 remedy += f". The work is kept in workspace {task.workspace!a}: run `convoy publish` then"
             raise BadInput("repository", denied.reason, remedy) from denied
         except CheckedOut as used:
-            if task.job_id:
+            if await self._may_wait(task):
                 raise
-            # A command waits for this answer, and could show no notice.
             raise BadInput(
                 "branch", used.reason, "Switch to another one, then run `convoy publish`"
             ) from used
+
+    async def _may_wait(self, task: Task) -> bool:
+        """Whether a task may wait for its user. A command shows no notice, and a cancelled job must end."""
+        if not task.job_id:
+            return False
+        job = await self._jobs.job(task.job_id) if self._jobs is not None else None
+        return job is None or not job.is_cancel_requested
 
     async def _execute(self, task: Task) -> ProposalPayload:
         match task.work:

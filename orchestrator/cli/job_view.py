@@ -193,6 +193,8 @@ def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
         yield "preflight: trying the job's commands before any agent starts"
     if isinstance(new.result, Checked) and (old is None or old.result is None):
         yield f"preflight: {_short(new.result.reason)}"
+        if new.result.executed:  # the further lines are warnings, not the output of a failed command
+            yield from map(plain, new.result.reason.splitlines()[1:])
 
 
 def _task_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:

@@ -54,6 +54,17 @@ def test_a_program_finds_the_rest_of_its_installation(project, program, needed, 
     assert project.check(program.rpartition("/")[2]) == "found"
 
 
+def test_an_environment_with_a_copied_python_finds_its_standard_library(project):
+    base = project.home / "python"
+    plant(base, {"bin/python3": script("true"), "lib/os.py": "found"})
+    plant(
+        project.home / "env",
+        {"pyvenv.cfg": f"home = {base}/bin\n", "bin/python": script(f"cat {base}/lib/*")},
+    )
+    project.use(project.home / "env/bin")
+    assert project.check("python") == "found"
+
+
 def test_links_are_followed(project):
     plant(
         project.home, {"sdk/17/bin/tool": script(f"cat {project.home}/sdk/17/lib/x"), "sdk/17/lib/x": "found"}

@@ -2,6 +2,7 @@
 
 import pytest
 
+from codeconvoy.orchestrator.cli.job_view import changes
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Checked
@@ -36,6 +37,13 @@ def test_no_agent_is_asked_if_a_command_cannot_run(fields):
     world.answer(world.one(CheckWork)[0], result=result)
     world.ends(JobStatus.FAILED, "x: not found\nRemedy: Install x")
     assert {task.role for task in world.queue} == {"git", "runner"}
+
+
+def test_the_warnings_of_a_preflight_are_printed():
+    world = imported(check="x")
+    result = Checked(passed=True, executed=True, exit_code=0, reason="the check passes\nWarning: no SDK")
+    world.answer(world.one(CheckWork)[0], result=result)
+    assert "Warning: no SDK" in changes(None, world.state)
 
 
 def test_a_planned_job_has_one_preflight():

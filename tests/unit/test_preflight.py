@@ -129,3 +129,16 @@ def test_a_build_tool_that_needs_the_network_cannot_start(output):
     found = diagnose_check("make test", 2, f"building\n{output}\nfailed")
     assert not found.has_started
     assert "no network" in found.remedy
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "error: toolchain '1.60.0-x86_64-unknown-linux-gnu' is not installed",
+        "pyenv: version `3.5' is not installed (set by /checkout/.python-version)",
+    ],
+)
+def test_a_check_cannot_start_without_its_toolchain(output):
+    found = diagnose_check("make test", 1, output)
+    assert not found.has_started
+    assert "Install it in your shell" in found.remedy

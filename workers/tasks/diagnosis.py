@@ -15,6 +15,7 @@ MAX_CAUSE_CHARS = 300
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127
 
 _PROGRAM = "Install it with `prepare`, or put it on the worker's PATH; CONVOY_SANDBOX_PATHS adds its files"
+_TOOLCHAIN = "Install it in your shell, then restart the fleet: toolchains are read-only in a sandbox"
 _PACKAGE = "Install it with `prepare`: files that git ignores, such as .venv, are not in a checkout"
 _FILE = "Commit the file or create it with `prepare`; add paths outside the project to CONVOY_SANDBOX_PATHS"
 _EXECUTABLE = "Make the file executable and commit that, or start it with its interpreter"
@@ -39,6 +40,7 @@ _CANNOT_START = (
     (r"^\S*python[\d.]*: can't open file '[^']*?(?P<name>[^'/]+)'", _FILE),
     (r"^(?:error: Failed to spawn: `|Command not found: )(?P<name>[^\s`]+)", _PACKAGE),  # uv, Poetry
     (r"^error: no such command: `(?P<name>[^`]+)`", _PROGRAM),  # Cargo
+    (r"^(?:error: (?:(?:override )?toolchain )?'|pyenv: version `)\S+' is not installed", _TOOLCHAIN),
     (r"^make(?:\[\d+\])?: \*\*\* .* Error 127$", _PROGRAM),
     (r"^make: \*\*\* No (?:targets specified|rule to make target '(?P<name>[^']+)'\.)", _COMMAND),
     (r"^npm (?:error|ERR!) (?:Missing script|enoent Could not read package\.json)", _COMMAND),

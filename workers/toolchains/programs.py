@@ -3,9 +3,12 @@
 import contextlib
 import os
 import pwd
+import re
 import stat
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+
+from codeconvoy.workers.toolchains.tool_settings import read_existing
 
 SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
 """Directories of the host that every sandbox shows."""
@@ -89,6 +92,7 @@ def paths_for(folder: Path) -> set[Path]:
     elif len(programs) > MAX_SINGLE_PROGRAMS and not installation_of(programs[0]):
         return set()
     interpreters = {Path(name) for name in map(interpreter_of, programs) if os.path.isabs(name)}
+    interpreters.update(_base_interpreters(folder.parent))
     installations: dict[Path, tuple[Path, ...]] = {}
     found: set[Path] = set()
     for program in (*programs, *filter(_is_program, interpreters)):
@@ -129,6 +133,13 @@ def matching(folder: Path, patterns: Iterable[str]) -> Iterator[Path]:
     for pattern in patterns:
         with contextlib.suppress(OSError):
             yield from sorted(filter(os.path.exists, folder.glob(pattern)))
+
+
+def _base_interpreters(prefix: Path) -> Iterator[Path]:
+    """Yield the Python that a virtual environment was made from. After `--copies`, no link leads there."""
+    for text in read_existing(prefix / "pyvenv.cfg"):
+        for folder in re.findall(r"(?m)^home *= *(/.*)$", text):
+            yield from matching(Path(folder), ["python3"])
 
 
 def _is_package(folder: Path) -> bool:

@@ -2,14 +2,15 @@
 
 import shutil
 import signal
+from contextlib import closing
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer
 
 from tests.record.released_fleet import ENVIRONMENT, KEY, TEXT, model
 from tests.record.scenario_format_0 import COMMIT, roles
 from tests.support.command_line import ForkedProcess
-from tests.support.fleets import CORE, FOLDS, JOB_SECONDS, Fleet
+from tests.support.fleets import CORE, FOLDS, JOB_SECONDS, Fleet, until
 from tests.support.git_repos import tree_of
 from tests.support.llm_server import ModelServer
 from tests.support.recordings import Recording, read_topic, run_until_second_write
@@ -155,6 +156,31 @@ def test_an_unknown_record_behind_an_open_transaction_is_reported(fleet, kafka, 
         producer.flush()
     done = fleet.convoy("migrate")
     assert done.status == 1 and "Left out: records that are newer or damaged (1)" in done.out
+
+
+def test_a_running_old_fleet_is_waited_for(fleet, kafka, prefix):
+    with closing(Consumer({"bootstrap.servers": kafka, "group.id": f"{prefix}.detector"})) as detector:
+        detector.subscribe([f"{prefix}.events"])
+        until(lambda: detector.poll(0.1) is None and detector.assignment(), "it has joined its group")
+        command = fleet.begin("migrate")
+        until(lambda: f"old fleet to stop: {prefix}.detector" in command.errors(), command.errors)
+        assert "Reading" not in command.errors()
+    assert "Migrated 6 jobs" in fleet.end(command).good().out
+
+
+def test_a_prefix_that_holds_newer_work_too_stays_in_use(fleet, kafka, prefix):
+    fleet.ask(lambda own: own.bus.create_topics({own.topics.proposals: {}}, own.topics.partitions))
+    _, _, key, value, _ = Recording("9e6245b").stored().records["proposals"][0]
+    producer = Producer({"bootstrap.servers": kafka})
+    producer.produce(f"{prefix}.proposals", value, key)
+    producer.flush()
+    assert "The old prefix is still in use" in fleet.convoy("migrate").good().out
+
+    async def prepared_prefix(own):
+        await own.prepare([own.topics.jobs])
+        return own.topics.prefix
+
+    assert fleet.ask(prepared_prefix) == prefix
 
 
 def test_without_old_data_nothing_is_done(kafka, redis_url, prefix, tmp_path):

@@ -75,6 +75,9 @@ def keys(values):
 def test_the_logs_alone_give_the_same_answers(fleet, recording):
     fleet.share(*FOLDS)
     assert_same_answers(fleet, recording, f"{VARIES}|{ONLY_IN_REDIS}")
+    [conflict] = fleet.convoy("conflicts", "list", "-o", "json").json()
+    shows = (["conflicts", "show", conflict["path"], "-w", name] for name in (conflict["workspace"], "other"))
+    assert [done.status for done in fleet.together(*shows)] == [0, 2]
 
 
 def test_a_fleet_goes_on_where_the_released_one_stopped(fleet, recording, server, redis_url, prefix):

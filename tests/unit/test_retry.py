@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.fleet.task_handlers import service_handler
 from codeconvoy.orchestrator.jobs.retry import latest_retry, plan_retry
 from codeconvoy.orchestrator.jobs.submissions import read_job
 from codeconvoy.orchestrator.jobs.submit import _as_json
@@ -13,9 +14,11 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.job_state import JobState, Stage
+from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.agents.contract import Vote
+from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.roles.registry import load_roles
-from tests.support.git_repos import repository, tree_of
+from tests.support.git_repos import git, repository, tree_of
 from tests.support.memory_fleet import MemoryFleet, replacing
 
 
@@ -125,3 +128,17 @@ def test_thousands_of_unfinished_tasks_fit_into_a_submission():
 def test_progress_that_fits_no_task_is_refused(earlier):
     with pytest.raises(BadInput, match=r"retry\.tasks\[0\]"):
         submitted(1, earlier)
+
+
+def test_a_repeated_publishing_task_does_not_restore_a_branch_deleted_after_the_job(tmp_path):
+    async def run():
+        project = Project(tmp_path)
+        async with project.fleet.running() as fleet:
+            job = await project.cancelled()
+            git(project.repo, "branch", "-D", "out")
+            (task,) = (one.task for one in job.tasks.values() if isinstance(one.task.work, PublishWork))
+            handler = service_handler(fleet.worker_parts("git/2"), "git")
+            await handler.handle(Record("tasks", 0, 0, task.task_id, fleet.codec.encode(task)))
+        assert not git(project.repo, "branch", "--list", "out")
+
+    asyncio.run(run())

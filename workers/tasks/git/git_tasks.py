@@ -7,6 +7,7 @@ again finds what it has done before, and does the rest.
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
+from codeconvoy.schemas.job_state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.projection.protocol import Jobs
@@ -24,7 +25,10 @@ class GitTasks(Executor):
         self._access, self._jobs = access, jobs
 
     @override
-    async def execute(self, task: Task) -> ProposalPayload:
+    async def execute(self, task: Task) -> ProposalPayload | None:
+        # A restarted orchestrator repeats its last tasks. The user may have deleted the branch since.
+        if isinstance(task.work, PublishWork) and (job := await self._job_of(task)) and job.ended:
+            return None
         try:
             return await self._execute(task)
         except AccessDenied as denied:  # waiting would not help
@@ -39,11 +43,14 @@ class GitTasks(Executor):
                 "branch", used.reason, "Switch to another one, then run `convoy publish`"
             ) from used
 
+    async def _job_of(self, task: Task) -> JobState | None:
+        return await self._jobs.job(task.job_id) if task.job_id and self._jobs is not None else None
+
     async def _may_wait(self, task: Task) -> bool:
         """Whether a task may wait for its user. A command shows no notice, and a cancelled job must end."""
         if not task.job_id:
             return False
-        job = await self._jobs.job(task.job_id) if self._jobs is not None else None
+        job = await self._job_of(task)
         return job is None or not job.is_cancel_requested
 
     async def _execute(self, task: Task) -> ProposalPayload:

@@ -55,6 +55,8 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
     reason = f"undone by {user_name()}"
     work = RevertWork(job_id=job.job_id, paths=paths, reason=reason)
     task_id, answer = await _answer(fleet, workspace, work, job.change)
+    if (refusal := answer.refusal) is not None:
+        raise BadInput("job", f"its changes stay: {refusal.reason}", refusal.remedy)
     if answer.kind is not AnswerKind.LANDED:
         raise BadInput("job", f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
     made = await _proposed(log, workspace, task_id, begin)

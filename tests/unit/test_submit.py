@@ -1,11 +1,14 @@
 """A job is refused by field, reason and remedy before anything is submitted; or shown as it will be."""
 
 import asyncio
+import json
 from pathlib import Path
 from typing import cast
 
 import pytest
 
+from codeconvoy.orchestrator.cli import jobs
+from codeconvoy.orchestrator.cli.common import Output
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.job_file import load
 from codeconvoy.orchestrator.jobs.submit import preview, submit
@@ -177,3 +180,15 @@ def test_a_job_waits_for_a_fleet_that_is_just_starting(
             assert (await memory.end_of(await submitting)).status is JobStatus.SUCCEEDED
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("chosen", ["", "later"])
+def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, capsys, chosen):
+    file = place / "job.yaml"
+    file.write_text(f"repository: repo\ngoal: tidy\nfiles: [a.py]\n{EDITS}")
+    monkeypatch.setattr(jobs, "check_standing", lambda settings: None)
+    monkeypatch.setattr(jobs, "with_fleet", lambda work, **how: ("id", chosen))
+    jobs.submit_job(file, output=Output.JSON)
+    printed = json.loads(capsys.readouterr().out)
+    assert printed["workspace"].startswith(chosen or "repo-head-")
+    assert printed["workspace_is_final"] is bool(chosen)

@@ -48,9 +48,9 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
             raise BadInput(
                 "branch", reason, "Resolve it (convoy conflicts), or move the commit to another branch"
             )
-        left_out = await _take_in_ref(access, await access.view(view.name), source)
+        ref, left_out = await _take_in_ref(access, await access.view(view.name), source)
         view = await access.view(view.name)
-        published = await _publish(access, view, source, tip)
+        published = await _publish(access, view, source, tip, ref)
         if published is not None:
             return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE, summary=left_out)
     raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
@@ -82,17 +82,19 @@ def _how_to_get(workspace: str, changes: Sequence[Change]) -> str:
     return f"`{command}` prints each unpublished file: {', '.join(paths[:_MAX_NAMED])}{more}"
 
 
-async def _take_in_ref(access: WorkspaceAccess, view: WorkspaceView, source: Source) -> str:
-    """Take in what people have committed to the workspace's ref. If it conflicts, the branch goes without."""
+async def _take_in_ref(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source
+) -> tuple[str | None, str]:
+    """Take in the workspace's ref. Returns its commit, or else why the branch goes without it."""
     tip = ref_tip(source, view.base.ref)
     if tip is None or not contains(source.repo, tip, view.base.commit):
-        return ""
+        return None, ""
     reason = await access.take_in(source, await access.lineage(view, source), tip, view.base.ref)
-    return f"without {view.base.ref} at {tip[:12]}: {reason}" if reason else ""
+    return (None, f"without {view.base.ref} at {tip[:12]}: {reason}") if reason else (tip, "")
 
 
 async def _publish(
-    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None, ref: str | None
 ) -> Published | None:
     """Write the changes that the branch doesn't hold yet, and move it. None if it has moved meanwhile."""
     lineage = await access.lineage(view, source)
@@ -105,7 +107,7 @@ async def _publish(
         paths = {path for change in changes for path, _, _ in change.files}
         sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
         with access.tracing.span("convoy.publish", sizes):
-            commit = await _write(access, source, lineage, start, changes, tip)
+            commit = await _write(access, source, lineage, start, changes, tip, ref)
             if not await asyncio.to_thread(move_branch, source, view.base.branch, tip, commit):
                 return None
     return Published(
@@ -147,6 +149,7 @@ async def _write(
     start: str,
     changes: Sequence[Change],
     tip: str | None,
+    ref: str | None,
 ) -> str:
     """Write a commit for each change. The last one contains the branch's present tip."""
     repo, workspace = source.repo, lineage.workspace
@@ -159,11 +162,20 @@ async def _write(
         for at in range(0, len(changes), _BATCH):
             batch = changes[at : at + _BATCH]
             commit = await _write_batch(access, source, lineage, commit, batch, rules)
+
+        async def merge(parent: str, other: str) -> str:
+            """Merge a commit that took no number, since the workspace already had its edits."""
+            message = f"Merge commit '{other[:12]}'"
+            taken = msgspec.structs.replace(changes[-1], files=(), commit=other, message=message)
+            return await _write_batch(access, source, lineage, parent, [taken], rules)
+
         if tip is not None and not contains(repo, commit, tip):
-            # What it brings was in the workspace before: it took no number.
-            message = f"Merge commit '{tip[:12]}'"
-            taken = msgspec.structs.replace(changes[-1], files=(), commit=tip, message=message)
-            commit = await _write_batch(access, source, lineage, commit, [taken], rules)
+            commit = await merge(commit, tip)
+        if ref is not None and changes:
+            # After a squash, git needs this parent to merge later edits of the same lines into the ref.
+            squashed = await asyncio.to_thread(incoming, repo, ref, [commit])
+            if any(map(is_normal, squashed or ())):
+                commit = await merge(commit, ref)
     return commit
 
 

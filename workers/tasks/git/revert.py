@@ -13,7 +13,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_state import GIT_ROLE
@@ -22,7 +22,10 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.contents import read_contents
-from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.git.incoming import incoming
+from codeconvoy.workers.git.merged import is_merged
+from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
@@ -102,7 +105,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
 
     Raises:
         AgentError: one of several changes has not landed.
-        BadInput: the workspace is not open.
+        BadInput: the workspace is not open, or the work was squashed into its ref.
         Unavailable: a content can't be read.
     """
     view = await access.workspaces.view(task.workspace)
@@ -126,6 +129,9 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
             stayed.append(path)
         elif without.entry != file.entry:
             edits.append(_edit(file, without))
+    if edits and not task.job_id and await asyncio.to_thread(_is_squashed, view, own[0].number, access.cache):
+        reason = f"{view.base.branch} was squashed or rebased into {view.base.ref}"
+        raise BadInput("ref", reason, "Take the work back there, with `git revert`")
     whole = Proposed(
         snapshot=now.number,
         terms=task.terms,
@@ -137,6 +143,22 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
     for part in parts:
         await _land(access, task, msgspec.structs.replace(whole, edits=tuple(part)))
     return msgspec.structs.replace(whole, edits=tuple(last))
+
+
+def _is_squashed(view: WorkspaceView, change: int, cache: Path) -> bool:
+    """Whether the ref has a change under another commit id. Publishing would then take it in again."""
+    published = view.published
+    if published is None or published.change < change:
+        return False
+    try:
+        source = open_source(view.base.repository, view.base.ref, cache)
+    except (BadInput, Unavailable):  # the ref is gone, or publishing will report the cause
+        return False
+    repo, last = source.repo, published.commit
+    # A branch that was really merged, or whose changes cancel out, brings the ref nothing.
+    return (
+        last in repo and is_merged(repo, last, source.commit) and bool(incoming(repo, last, [source.commit]))
+    )
 
 
 async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:

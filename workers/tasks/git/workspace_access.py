@@ -4,6 +4,7 @@ import asyncio
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 
 import pygit2
@@ -20,7 +21,7 @@ from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
 from codeconvoy.workers.git.identity_settings import IdentitySettings
-from codeconvoy.workers.git.incoming import Differences, Lineage, incoming
+from codeconvoy.workers.git.incoming import Differences, Lineage, incoming, walk
 from codeconvoy.workers.git.pruned import protect
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
@@ -34,6 +35,8 @@ PEOPLE = Terms(strategies=(Strategy.THREE_WAY, Strategy.HUMAN), goal="Take in a 
 MERGE_SECONDS = 60.0
 """How long a task waits for a commit to be taken in."""
 STILL_MERGING = "it is still being merged"
+_RECENT_COMMITS = 1_000
+"""New commits of people that are searched for one that was taken in before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,12 +101,28 @@ class WorkspaceAccess:
         `origin` is the ref or the result branch whose tip the commit is.
         """
         heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
+        heads += await self._taken_without_change(source, lineage, tip, heads)
         found = await asyncio.to_thread(incoming, source.repo, tip, heads)
         if found is None:
             return ""
-        # A rewrite of the branch may have dropped the commit: it is then taken in again.
-        task_id = ids.derived("commit", lineage.workspace, tip, *filter(None, [lineage.rewritten]))
+        task_id = _take_in_id(lineage, tip)
         return await self.propose_commit(source, lineage, task_id, found, tip, origin, held=heads[0])
+
+    async def _taken_without_change(
+        self, source: Source, lineage: Lineage, tip: str, heads: Sequence[str]
+    ) -> list[str]:
+        """The newest commit of `tip` that was taken in and brought nothing new, as a squash of the branch.
+
+        No change names it. If its edits were taken in again, they would undo later work on these files.
+        """
+        commits = await asyncio.to_thread(
+            lambda: [str(commit.id) for commit in islice(walk(source.repo, tip, heads), _RECENT_COMMITS)]
+        )
+        for commit in commits:
+            answer = (await self.workspaces.round(lineage.workspace, _take_in_id(lineage, commit))).answer
+            if answer is not None and answer.kind is AnswerKind.LANDED:
+                return [commit]
+        return []
 
     async def propose_commit(
         self,
@@ -165,6 +184,11 @@ class WorkspaceAccess:
             message=f"Merge commit '{tip[:12]}'\n\n{subject}",
             taken_from=origin,
         )
+
+
+def _take_in_id(lineage: Lineage, commit: str) -> str:
+    # A rewrite of the branch may have dropped the commit: it is then taken in again.
+    return ids.derived("commit", lineage.workspace, commit, *filter(None, [lineage.rewritten]))
 
 
 def _author_and_subject(repo: pygit2.Repository, commit: str) -> tuple[str, str]:

@@ -1,10 +1,12 @@
 """Both SDKs against a server that misbehaves: what each fault becomes."""
 
 import asyncio
+import socket
 from dataclasses import replace
 
 import pytest
 
+from codeconvoy.workers.llm import http_errors
 from codeconvoy.workers.llm.http_errors import retry_after
 from codeconvoy.workers.llm.provider import (
     Call,
@@ -306,3 +308,16 @@ def test_fingerprints_follow_the_prompt_and_neither_the_deadline_nor_whose_it_is
 )
 def test_each_way_to_say_retry_after(headers: dict[str, str], seconds: float | None) -> None:
     assert retry_after(headers, now=60.0) == seconds
+
+
+@streamed
+def test_a_request_whose_connection_is_never_accepted_was_not_sent(make, monkeypatch):
+    monkeypatch.setattr(http_errors, "CONNECT_SECONDS", 0.1)
+    # With a full backlog the kernel drops further connections, as a firewall does.
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as server,
+        socket.create_connection(server.getsockname()),
+        pytest.raises(CallFailed) as caught,
+    ):
+        ask(make(f"http://127.0.0.1:{server.getsockname()[1]}"))
+    assert (caught.value.failure, caught.value.is_sent) == (Failure.TIMEOUT, False)

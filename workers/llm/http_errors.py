@@ -23,7 +23,7 @@ CONNECT_SECONDS = 10.0
 DRAIN_SECONDS = 0.1
 MAX_REASON_CHARS = 300
 MAX_CAUSES = 10
-NEVER_SENT = frozenset(("ConnectError", "ConnectTimeout"))
+NEVER_SENT = frozenset(("ConnectError", "ConnectTimeout", "ProxyError"))
 """Causes of a failed connection, by the HTTP client's names: there was none to send a request over."""
 
 _BY_STATUS = {
@@ -111,12 +111,11 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
 
 def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> CallFailed:
     """The failure that an error of the connection to a server stands for."""
+    is_sent = NEVER_SENT.isdisjoint(type(one).__name__ for one in (error, error.__cause__))
     if is_timeout:
-        return CallFailed(
-            Failure.TIMEOUT, f"{provider}: the connection timed out, or stood still for too long"
-        )
+        reason = f"{provider}: the connection timed out, or stood still for too long"
+        return CallFailed(Failure.TIMEOUT, reason, is_sent=is_sent)
     reason = f"{provider}: the connection failed: {_cause(error)}"
-    is_sent = type(error.__cause__ or error).__name__ not in NEVER_SENT
     return CallFailed(Failure.CONNECTION, reason, is_sent=is_sent)
 
 

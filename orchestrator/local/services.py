@@ -25,6 +25,7 @@ from codeconvoy.orchestrator.local.daemons import READY_SECONDS, Daemon, end_lef
 from codeconvoy.orchestrator.local.programs import JAVA_AT_LEAST, JAVA_SECONDS, Java, find_java, output_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.prompt_store import is_prompt_key
+from codeconvoy.workers.llm.proxy.conversation import is_count_key
 
 logger = logging.getLogger(__name__)
 
@@ -288,12 +289,15 @@ class LocalRedis:
             self.start(seconds)
 
     def save_prompts(self) -> None:
-        """Drop everything but prompts and replies, which no log holds, and save those for the next start."""
+        """Save prompts, replies and the sizes of conversations, which no log holds, and drop the rest.
+
+        Without its size, a conversation that `convoy retry` continues would need four times the budget.
+        """
         try:
             with redis.Redis.from_url(self.url, socket_timeout=_STOP_SECONDS) as client:
                 commands = client.pipeline(transaction=False)
                 for key in client.scan_iter(count=1_000):
-                    if not is_prompt_key(key):
+                    if not (is_prompt_key(key) or is_count_key(key)):
                         commands.unlink(key)
                 commands.execute()
                 client.save()

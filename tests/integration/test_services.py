@@ -20,7 +20,9 @@ from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.protocol import Committed, Outgoing, TopicPartition
+from codeconvoy.workers.llm.chain import shared_cells
 from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
+from codeconvoy.workers.llm.proxy.conversation import CountedRequest
 from tests.contract.worlds import read_all
 from tests.support.fleets import until
 from tests.support.group_members import Listener, joined, values
@@ -235,7 +237,7 @@ def test_no_broker_is_said_with_the_reason() -> None:
     asyncio.run(test())
 
 
-def test_the_bundled_redis_keeps_prompts_and_nothing_else(tmp_path):
+def test_the_bundled_redis_keeps_only_prompts_and_the_sizes_of_conversations(tmp_path):
     (tmp_path / "dump.rdb").write_bytes(b"REDIS9999")  # as from a later version
     server = LocalRedis(embedded_redis_binary(), tmp_path)
     server.start()
@@ -244,10 +246,12 @@ def test_the_bundled_redis_keeps_prompts_and_nothing_else(tmp_path):
         prompt = RedisPrompts(client, "p", KEEP)._key("text", "w", "1")
         client.set(prompt, "asked", ex=3_600)
         client.set("{p:jobs.7:0}", "state")
+        count = shared_cells(client, "p", "counted", CountedRequest, 60)._key("model:1")
+        client.set(count, "tokens")
         server.save_prompts()
         server.stop()
         server.start()
         client = Redis.from_url(server.url)
-        assert client.keys() == [prompt.encode()] and client.ttl(prompt) > 0
+        assert set(client.keys()) == {prompt.encode(), count.encode()} and client.ttl(prompt) > 0
     finally:
         server.stop()

@@ -20,6 +20,8 @@ from codeconvoy.workers.llm.worst_case import MESSAGE_TOKENS, OVERHEAD_TOKENS
 
 REMEMBERED = 16
 """Requests that are compared with: the main conversation, and those of agents that it has started."""
+COUNTS = "counted"
+"""The name of the shared cells that hold a `CountedRequest`."""
 _ITEMS = ("messages", "input", "contents")
 _SYSTEM = ("system", "instructions", "systemInstruction", "system_instruction")
 _FORMATS = ("text", "response_format", "output_config", GEMINI_CONFIG)
@@ -55,6 +57,11 @@ class CountedRequest(msgspec.Struct, frozen=True, array_like=True):
     def of(cls, parts: Sequence[RequestPart], tokens_in: int) -> "CountedRequest":
         """Return the request that has these parts."""
         return cls(tuple(part.digest for part in parts), tokens_in, max(0, tokens_in - _bound(parts)))
+
+
+def is_count_key(key: bytes) -> bool:
+    """Whether a key of Redis holds a `CountedRequest`, under any prefix."""
+    return key.startswith(b"{") and key.partition(b":")[2].startswith(f"{COUNTS}:".encode())
 
 
 @dataclass(slots=True)

@@ -7,7 +7,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.provider import Provider, server_of
-from codeconvoy.workers.llm.proxy.conversation import CountedRequest
+from codeconvoy.workers.llm.proxy.conversation import COUNTS, CountedRequest
 from codeconvoy.workers.llm.proxy.forwarding import IDLE_SECONDS, ForwardingProvider
 from codeconvoy.workers.llm.servers import ServerAccess
 from codeconvoy.workers.redact import Redactor
@@ -28,7 +28,7 @@ class Models:
         options = {"reply_ttl_seconds": str(REPLY_TTL_SECONDS), **role.options}
         self.role = replace(role, options=options)
         self._chain, self.has_internet = chain, has_internet
-        self.counts = chain.cells("counted", CountedRequest, KEEP_COUNTS_SECONDS)
+        self.counts = chain.cells(COUNTS, CountedRequest, KEEP_COUNTS_SECONDS)
         """The last request of each conversation, for the worker that continues it."""
         idle = float(options.get("idle_seconds", IDLE_SECONDS))
         self._forwarding = ForwardingProvider(role.provider, server_of(role), access, idle, chain.redact)

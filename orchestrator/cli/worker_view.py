@@ -13,10 +13,11 @@ from codeconvoy.schemas.job_spec import JobSpec
 async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = False) -> AsyncIterator[str]:
     """Yield a line for each role of a job that calls a model, and for each price that has to be assumed.
 
-    A fleet that this command has started has the command's environment.
+    On a fleet on demand, a worker that is still starting has this command's environment. One that is running
+    may have that of another terminal.
     """
     roles = [name for name in roles_asked(spec) if name in fleet.roles]
-    running = {} if is_own_fleet else await running_workers(fleet, roles)
+    running = await running_workers(fleet, roles)
     for name in roles:
         presence = running.get(name) or presence_of(fleet.roles[name])
         if presence.servers:

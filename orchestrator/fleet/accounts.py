@@ -55,7 +55,16 @@ def default_account(role: Role, settings: Settings, environment: Mapping[str, st
     preset = presets()[name]
     account = account_named(preset.api, settings, environment)
     is_installed = "argv" in role.options or shutil.which(preset.program, path=environment.get("PATH"))
-    return configured_account(name, account, environment) if is_installed else account
+    if not is_installed:
+        return account
+    variable = _URL_VARIABLES[preset.api]
+    if environment.get(own := f"{ENV_PREFIX}{variable}"):
+        # The fleet has a server of its own. If the program alone uses another, they share no secret.
+        alone = configured_account(name, replace(account, url=environment.get(variable, "")), environment)
+        if alone.url and not is_same_server(alone.url, account.url):
+            replacing = account_named(preset.api, settings, {**environment, variable: alone.url})
+            return replace(replacing, name=f"${own}")
+    return configured_account(name, account, environment)
 
 
 def with_accounts(role: Role, settings: Settings, environment: Mapping[str, str]) -> Role:

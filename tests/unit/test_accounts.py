@@ -3,12 +3,17 @@
 import asyncio
 import json
 import os
+from unittest.mock import AsyncMock, Mock
 
+import msgspec
 import pytest
 
+from codeconvoy.orchestrator.cli.worker_view import server_lines
 from codeconvoy.orchestrator.fleet.connection import credentials_of, redactor_of, roles_of
+from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.workers.llm.provider import CallFailed
 from codeconvoy.workers.roles.factory import agent_access, check_declared, coding_agent, open_provider
 from tests.support.llm_server import ModelServer, status
@@ -20,7 +25,7 @@ GATEWAY, OTHER = "https://gateway.invalid", "https://other.invalid"
 @pytest.fixture
 def configure(tmp_path, monkeypatch):
     """Set variables and a roles file, and return a role with the credentials. Agents count as installed."""
-    for program in ("claude", "codex", "gemini"):
+    for program in ("claude", "codex", "gemini", "aider"):
         (tmp_path / program).touch(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     for directory in ("CLAUDE_CONFIG_DIR", "CODEX_HOME"):
@@ -152,3 +157,47 @@ def test_without_a_variable_codex_uses_the_key_of_its_login(configure, tmp_path)
     (tmp_path / "auth.json").write_text('{"OPENAI_API_KEY": "k"}')
     assert reached(configure("codex")) == ("https://api.openai.com/v1", {"authorization": "Bearer k"})
     assert reached(configure("codex", f'options.base_url = "{OTHER}"'))[1] == {}
+    assert reached(configure("codex", OPENAI_BASE_URL=OTHER)) == (OTHER, {})
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        f'openai_base_url = "{GATEWAY}"',
+        f'model_provider = "a"\n[model_providers.a]\nbase_url = "{GATEWAY}"\nrequires_openai_auth = true',
+    ],
+)
+def test_the_gateway_of_codex_gets_no_key_of_other_programs(configure, tmp_path, config):
+    (tmp_path / "config.toml").write_text(config)
+    (tmp_path / "auth.json").write_text('{"OPENAI_API_KEY": "k"}')
+    assert reached(configure("codex", OPENAI_API_KEY="theirs")) == (GATEWAY, {"authorization": "Bearer k"})
+    (tmp_path / "auth.json").unlink()
+    assert reached(configure("codex", OPENAI_BASE_URL=OTHER, OPENAI_CUSTOM_HEADERS="A: b")) == (GATEWAY, {})
+    assert reached(configure("codex", OPENAI_BASE_URL=GATEWAY))[1]["authorization"] == "Bearer theirs"
+
+
+def test_the_fleets_own_server_and_an_agents_gateway_share_no_secret(configure, tmp_path):
+    (tmp_path / "settings.json").write_text(json.dumps({"env": {"ANTHROPIC_BASE_URL": GATEWAY}}))
+    configure("claude-code", ANTHROPIC_AUTH_TOKEN="theirs")
+    own = configure("claude-code", CONVOY_ANTHROPIC_BASE_URL=OTHER, CONVOY_ANTHROPIC_API_KEY="ours")
+    assert reached(own) == (f"{OTHER}/v1", {"x-api-key": "ours"})
+    configure("codex", OPENAI_BASE_URL=GATEWAY, CODEX_API_KEY="theirs")
+    assert reached(configure("codex", CONVOY_OPENAI_BASE_URL=OTHER)) == (OTHER, {})
+
+
+def test_aider_has_a_variable_of_its_own_for_a_gateway(configure):
+    aider = configure("aider", 'model = "m"', OPENAI_API_BASE=GATEWAY, OPENAI_API_KEY="k")
+    assert reached(aider) == (GATEWAY, {"authorization": "Bearer k"})
+
+
+def test_a_job_that_joins_a_fleet_names_the_server_of_the_running_worker(configure):
+    first, second = (configure("codex", OPENAI_BASE_URL=url)[0] for url in (GATEWAY, OTHER))
+    announced = AsyncMock(return_value=msgspec.json.encode(presence_of(first)))
+    fleet = Mock(roles={"codex": second}, redis=Mock(get=announced))
+    spec = JobSpec(repository=".", goal="g", tasks=(TaskSpec(role="codex"),))
+    line = asyncio.run(_first(server_lines(fleet, spec, is_own_fleet=True)))
+    assert line == "Role codex calls gateway.invalid"
+
+
+async def _first(lines):
+    return await anext(lines)

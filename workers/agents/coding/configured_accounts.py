@@ -1,6 +1,6 @@
-"""Finds the server and the credentials that Claude Code and Codex use in their user's shell.
+"""Finds the server and the credentials that coding agents use in their user's shell.
 
-Both can be pointed at a gateway in a file of their own. If that file were ignored, the gateway's key from the
+Some can be pointed at a gateway by a setting of their own. If that were ignored, the gateway's key from the
 environment would go to the vendor. Only the user's files are read, never a repository's.
 """
 
@@ -15,7 +15,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.agents.coding.presets import presets
-from codeconvoy.workers.llm.servers import Account
+from codeconvoy.workers.llm.servers import Account, is_same_server
 
 SUBSCRIPTION = "$CLAUDE_CODE_OAUTH_TOKEN"
 """The name of the account whose token `claude setup-token` prints."""
@@ -51,6 +51,8 @@ class _CodexSettings(msgspec.Struct):
 
 def configured_account(preset: str, default: Account, environment: Mapping[str, str]) -> Account:
     """Return the account that a preset's program uses; `default` is that of the vendor's variables."""
+    if preset == "aider":
+        return replace(default, url=default.url or environment.get("OPENAI_API_BASE", ""))
     read, login = _READERS.get(preset), presets()[preset].login
     if read is None or login is None:
         return default
@@ -100,24 +102,39 @@ def _claude_code(directory: Path, default: Account, environment: Mapping[str, st
 
 def _codex(directory: Path, default: Account, environment: Mapping[str, str]) -> Account:
     settings, source = read_settings(directory / "config.toml", _CodexSettings), "~/.codex/config.toml"
-    if key := environment.get("CODEX_API_KEY"):
-        default = replace(default, name="$CODEX_API_KEY", key=key)
-    elif not default.key and (key := read_settings(directory / "auth.json", _CodexLogin).key):
-        default = replace(default, name="~/.codex/auth.json", key=key)
     if settings.model_provider == "openai":
-        return replace(default, url=settings.openai_base_url or default.url)
+        return _codex_login(directory, settings.openai_base_url, default, environment)
     provider = settings.model_providers.get(settings.model_provider)
     if provider is None or not provider.base_url or provider.query_params or provider.auth:
         return replace(default, unsupported=f"model_provider {settings.model_provider!r}")
     key = environment.get(provider.env_key, provider.experimental_bearer_token)
+    if not key and provider.requires_openai_auth:
+        key = _codex_login(directory, provider.base_url, default, environment).key
     from_variables = {name: environment.get(one, "") for name, one in provider.env_http_headers.items()}
     headers = {**provider.http_headers, **from_variables}
     return Account(
         source,
         url=provider.base_url,
-        key=key or (default.key if provider.requires_openai_auth else ""),
+        key=key,
         headers="\n".join(f"{name}: {value}" for name, value in headers.items() if value),
     )
+
+
+def _codex_login(directory: Path, url: str, default: Account, environment: Mapping[str, str]) -> Account:
+    """Return the account for the server that Codex's settings name; `url` is empty if they name none.
+
+    Codex itself ignores OPENAI_BASE_URL and OPENAI_API_KEY, so they may belong to another server than its
+    files do.
+    """
+    if url and default.url and not is_same_server(url, default.url):
+        default = Account("~/.codex/config.toml")
+    account = replace(default, url=url or default.url)
+    if key := environment.get("CODEX_API_KEY"):
+        return replace(account, name="$CODEX_API_KEY", key=key)
+    uses_files = url or not (default.url or default.key)
+    if uses_files and (key := read_settings(directory / "auth.json", _CodexLogin).key):
+        return Account("~/.codex/auth.json", url, key)
+    return account
 
 
 _READERS: Mapping[str, Callable[[Path, Account, Mapping[str, str]], Account]] = {

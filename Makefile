@@ -72,12 +72,11 @@ clean: ## remove what these targets made
 		.import_linter_cache
 	find $(PACKAGES) tests -name __pycache__ -type d -prune -exec rm -rf {} +
 
-# From the interpreter's real path: a link to it, such as ~/.local/bin/python3, does not exist in the sandbox.
 $(VENV)/bin/python:
 	@$(INSTALL) git venv
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 		echo "$$($(PYTHON) --version) is too old. Install Python 3.11+, or say make PYTHON=python3.11" >&2; exit 1; }
-	"$$($(PYTHON) -c 'import os, sys; print(os.path.realpath(sys.executable))')" -m venv $(VENV)
+	$(PYTHON) -m venv $(VENV)
 
 # The stamps: what was installed from which lock file.
 $(VENV)/.runtime: requirements.lock pyproject.toml | $(VENV)/bin/python

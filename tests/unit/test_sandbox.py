@@ -100,6 +100,16 @@ def test_network_is_unreachable(checkout: Path) -> None:
     assert run("tail -n +2 /proc/net/route", checkout).output_tail == b"", "no route leads out"
 
 
+def test_the_workers_python_may_be_reached_through_links(checkout, tmp_path, monkeypatch):
+    target = sys.executable
+    for name in ("user/bin/python3", "environment/bin/python"):
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).symlink_to(target)
+        target = str(tmp_path / name)
+    monkeypatch.setattr(sys, "executable", target)
+    assert run(python("print('ran')"), checkout).output_tail == b"ran\n"
+
+
 def test_a_server_of_the_host_is_unreachable(checkout: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = server.getsockname()

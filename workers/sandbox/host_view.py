@@ -9,7 +9,14 @@ from itertools import islice
 from pathlib import Path
 
 from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.toolchains.programs import SYSTEM, directories_of, holds_home, is_below, outermost
+from codeconvoy.workers.toolchains.programs import (
+    SYSTEM,
+    directories_of,
+    holds_home,
+    is_below,
+    needed_by,
+    outermost,
+)
 from codeconvoy.workers.toolchains.toolchains import Toolchains
 
 _MAX_LINKS = 500
@@ -70,6 +77,7 @@ def _links(checkout: Directory, folder: str, mounts: Sequence[str]) -> Iterator[
 
 def interpreter_directories() -> Iterator[Path]:
     """Yield the directories of the worker's own Python, which every sandbox shows."""
+    yield from needed_by([Path(sys.executable)])
     prefixes = {sys.prefix, sys.exec_prefix, sys.base_prefix, sys.base_exec_prefix}
     for prefix in outermost(prefixes | {os.path.realpath(prefix) for prefix in prefixes}):
         yield from directories_of(Path(prefix))

@@ -93,9 +93,14 @@ def paths_for(folder: Path) -> set[Path]:
         return set()
     interpreters = {Path(name) for name in map(interpreter_of, programs) if os.path.isabs(name)}
     interpreters.update(_base_interpreters(folder.parent))
+    return needed_by((*programs, *filter(_is_program, interpreters)))
+
+
+def needed_by(programs: Iterable[Path]) -> set[Path]:
+    """Return the installations of these programs, and of each symlink on the way to them."""
     installations: dict[Path, tuple[Path, ...]] = {}
     found: set[Path] = set()
-    for program in (*programs, *filter(_is_program, interpreters)):
+    for program in programs:
         for step in _follow_links(program):
             if not is_below(step, (*SYSTEM, "/etc/alternatives")):
                 if step.parent not in installations:

@@ -50,6 +50,7 @@ def specs(draw: st.DrawFn) -> JobSpec:
     return spec(
         pipeline=pipeline,
         check=draw(st.sampled_from(["", "make test"])),
+        parallel=draw(st.integers(0, 2)),
         max_rounds=draw(st.integers(1, 3)),
         human=HumanSpec(deadline_seconds=100, default=default),
         deadline_seconds=draw(st.sampled_from([100_000, 25])),
@@ -208,7 +209,7 @@ def test_random_runs_reach_every_status_of_a_task() -> None:
     """Else the tests above might be about nothing."""
     reached = set()
     for seed in range(100):
-        world = RandomWorld(spec(human=HumanSpec(deadline_seconds=100)), seed)
+        world = RandomWorld(spec(human=HumanSpec(deadline_seconds=100), parallel=seed % 2), seed)
         for _ in range(40):
             world.happen()
             reached |= {state.status for state in world.state.tasks.values()}

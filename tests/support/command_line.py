@@ -17,6 +17,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Lock
 
+from tests.support.ports import CLOSED
+
 SECONDS = 120.0
 
 
@@ -158,7 +160,8 @@ def _run(
         os.close(file)
     os.chdir(directory)
     os.environ.clear()
-    os.environ.update(environment)
+    # Started from a clone, `convoy up` looks for Docker. It must not find the daemon of this machine.
+    os.environ.update(environment, DOCKER_HOST=f"tcp://{CLOSED}")
     tempfile.tempdir = None
     sys.argv[:] = arguments
     program()

@@ -73,12 +73,14 @@ class ServerAccess:
         The SDKs add headers from environment variables that may be meant for another server, and take keys
         along when they follow a redirect.
         """
-        is_basic = request.headers.get("authorization", "").startswith("Basic ")  # from a password in the URL
-        kept = {"authorization": request.headers["authorization"]} if is_basic else {}
+        headers, basic = dict(self.headers), request.headers.get("authorization", "")
+        if "@" in urlsplit(self.url).netloc and basic.startswith("Basic "):
+            headers.pop("x-api-key", None)  # as in the SDKs, a password in the URL replaces the key
+            headers["authorization"] = basic
         for name in [name for name in request.headers if not _SDK_HEADERS.fullmatch(name)]:
             del request.headers[name]
         if is_same_server(str(request.url), self.url):
-            request.headers.update({**self.headers, **kept})
+            request.headers.update(headers)
 
 
 def access_of(role: Role, credentials: Credentials) -> ServerAccess:

@@ -327,6 +327,19 @@ def test_real_agents_continue_their_conversations_with_a_new_budget(place):
     assert len(server.asked) - begun == 2 * 6, "no step is paid for twice"
 
 
+def test_real_agents_continue_their_conversations_after_a_cancel(place):
+    fleet, steps = place.fleet, "RUN echo once >> {0}.txt\nRUN test -e go || (touch {0}.busy; sleep 600)"
+    place.server.model = editor
+    job_id = fleet.submit(place.job(*({"role": role, "goal": steps.format(role)} for role in REAL_ROLES)))
+    job = fleet.wait_job(job_id, lambda job: job.units, "the tasks are planned")
+    authors = [unit.authors[0] for unit in job.units.values()]
+    until(lambda: all(len(activity(fleet, one).files) == 2 for one in authors), "all are in their last step")
+    fleet.convoy("cancel", job_id).good()
+    place.run(sed("touch go"))
+    tree = place.files(fleet.convoy("retry", job_id, "-o", "json").good().json()["branch"])
+    assert [tree[f"{role}.txt"] for role in REAL_ROLES] == [b"once\n"] * 2
+
+
 def test_strong_consistency_holds_for_the_files_that_an_agent_has_opened(place: Place) -> None:
     fleet = place.fleet
     copy = "cat notes.txt > copy.txt; until grep -q moved docs/usage.md; do echo busy; sleep 0.1; done"

@@ -212,7 +212,12 @@ class AgentWork:
         while True:
             turn, stdin = await self._begin(message)
             self.has_begun = True
-            ended = await turn.run(stdin)
+            try:
+                ended = await turn.run(stdin)
+            finally:
+                # The draft of a stopped turn needs its conversation. Before any step, that may lack the goal.
+                if turn.progress.step:
+                    self.session_id = turn.progress.session or self.session_id
             self.session_id = ended.progress.session or self.session_id
             self.summary = ended.progress.summary or self.summary
             self.answer = ended.progress.answer.strip() or self.answer

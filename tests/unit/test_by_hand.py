@@ -137,7 +137,8 @@ def test_a_commit_that_conflicts_is_taken_in_by_a_person(tmp_path: Path) -> None
         async with asyncio.timeout(60), memory.running():
             assert (await memory.do("j", spec_of(repo, "fast"))).status is JobStatus.SUCCEEDED
             commit(repo, {"a.py": b"x = 9\n\n\n\ny = 1\n", "b.py": b"z = 9\n"}, "nines")
-            assert (await memory.do("k", spec_of(repo, "fast"))).status is JobStatus.SUCCEEDED
+            unseen = await memory.do("k", spec_of(repo, "fast"))
+            assert unseen.status is JobStatus.FAILED and "`convoy conflicts`" in unseen.reason
             [waiting] = await open_conflicts(fleet)
             assert waiting.job_id == "" and "a.py" in waiting.reason
             found = await opened(fleet, waiting.task_id[:8])

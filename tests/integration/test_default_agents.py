@@ -143,6 +143,16 @@ def test_an_empty_account_ends_the_job_and_the_workers_server_is_named(place, ag
     assert len(place.server.asked) == 1
 
 
+def test_an_empty_account_starts_no_further_agent_until_the_retry(place):
+    place.server.model = lambda asked: status(429, code="insufficient_quota")
+    tasks = [{"role": "claude-code", "goal": f"RUN touch {name}"} for name in "abc"]
+    ended = place.fleet.run_job(place.job(*tasks, parallel=1))
+    assert ended["status"] == "failed" and len(place.server.asked) == 1
+    place.server.model = editor
+    again = place.fleet.convoy("retry", ended["job_id"], "-o", "json").good().json()
+    assert place.files(again["branch"]).keys() >= set("abc")
+
+
 def test_a_denial_costs_a_turn_only_if_no_work_came(place):
     repository(
         place.directory / "repo", {".claude/settings.json": b'{"permissions": {"deny": ["Bash(rm *)"]}}'}

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -20,7 +21,7 @@ from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.projection.protocol import Records
 from codeconvoy.workers.projection.task_records import latest_draft, task_ids
@@ -41,6 +42,7 @@ CHECK_SHARE = 6
 """Of a task's time, one part for each run of the check."""
 KEEP_SECONDS = 10.0
 """For what an agent has made to be stored, if its task was cancelled."""
+MAX_UNPAID_JOBS = 100
 
 logger = logging.getLogger(__name__)
 
@@ -68,6 +70,8 @@ class CodingAgentTasks(Executor):
         self._tools, self._proxy, self._records = tools, proxy, records
         self._checkouts = Checkouts(files)
         self._preparations = preparations
+        self._unpaid: deque[tuple[str, str]] = deque(maxlen=MAX_UNPAID_JOBS)
+        """Jobs that found the account empty, with the reason. Their queued tasks start no agent."""
 
     @override
     async def close(self) -> None:
@@ -77,12 +81,18 @@ class CodingAgentTasks(Executor):
     async def execute(self, task: Task) -> Proposed:
         if not isinstance(task.work, EditWork):
             raise AgentError(f"a coding agent can't do {type(task.work).__name__}")
+        if reason := dict(self._unpaid).get(task.job_id):
+            raise CallFailed(Failure.QUOTA, reason)
         ends = asyncio.get_running_loop().time() + task.deadline_seconds
         former = await self._former(task)
         try:
             await self._tools.activities.write(task.task_id, Activity())
             async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:
                 return await self._work(task, former, ends, log)
+        except CallFailed as failed:
+            if failed.failure is Failure.QUOTA:
+                self._unpaid.append((task.job_id, failed.reason))
+            raise
         finally:
             await self._tools.activities.clear(task.task_id)
 

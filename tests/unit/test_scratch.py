@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
@@ -61,3 +62,16 @@ def test_removing_leaves_no_descriptor(tmp_path: Path) -> None:
     before = len(os.listdir("/proc/self/fd"))
     ScratchDirectory(tmp_path).remove()
     assert len(os.listdir("/proc/self/fd")) == before
+
+
+def test_a_directory_that_is_removed_before_its_lock_is_made_again(tmp_path, monkeypatch):
+    def make_and_lose(**options):
+        monkeypatch.undo()
+        made = tempfile.mkdtemp(**options)
+        remove_left_over([tmp_path])
+        return made
+
+    monkeypatch.setattr(tempfile, "mkdtemp", make_and_lose)
+    scratch = ScratchDirectory(tmp_path)
+    assert list(tmp_path.iterdir()) == [scratch.path]
+    scratch.remove()

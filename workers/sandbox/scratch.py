@@ -22,11 +22,15 @@ class ScratchDirectory:
         """Make it in `parent`, by default where temporary files belong."""
         while True:
             self.path = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}-", dir=parent))
-            self._lock = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+            # Until it is locked, another process may take it for left over and remove it.
+            try:
+                self._lock = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+            except FileNotFoundError:
+                continue
             fcntl.flock(self._lock, fcntl.LOCK_EX)
             if self.path.exists():
                 return
-            os.close(self._lock)  # somebody took it for left over before it was locked
+            os.close(self._lock)
 
     def remove(self) -> None:
         """Remove it with all that it holds."""

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
+from codeconvoy.workers.agents.coding import configured_accounts
 from codeconvoy.workers.llm.provider import CallFailed
 from codeconvoy.workers.roles.factory import agent_access, check_declared, coding_agent, open_provider
 from tests.support.llm_server import ModelServer, status
@@ -110,6 +111,21 @@ def test_an_unsupported_way_to_a_model_is_refused_by_name(configure, tmp_path, r
     with pytest.raises(BadInput, match=named):
         reached(configure(role, OPENAI_API_KEY="k"))
     assert reached(configure(role, f'options.base_url = "{OTHER}/v1"'))[0] == f"{OTHER}/v1"
+
+
+def test_a_gateway_in_managed_settings_is_followed(configure, tmp_path, monkeypatch):
+    monkeypatch.setattr(configured_accounts, "MANAGED", tmp_path)
+    (tmp_path / "managed-settings.json").write_text(json.dumps({"env": {"ANTHROPIC_BASE_URL": GATEWAY}}))
+    assert reached(configure("claude-code", ANTHROPIC_API_KEY="k")) == (f"{GATEWAY}/v1", {"x-api-key": "k"})
+
+
+def test_a_gateway_that_only_the_project_names_must_be_confirmed(configure, tmp_path, monkeypatch):
+    (tmp_path / ".claude").mkdir()
+    (tmp_path / ".claude/settings.json").write_text(json.dumps({"env": {"ANTHROPIC_BASE_URL": GATEWAY}}))
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(BadInput, match=r"settings\.json.*export ANTHROPIC_BASE_URL"):
+        reached(configure("claude-code", ANTHROPIC_API_KEY="k"))
+    assert reached(configure("claude-code", ANTHROPIC_BASE_URL=OTHER))[0] == f"{OTHER}/v1"
 
 
 def test_a_subscription_is_for_claude_code_only(configure):

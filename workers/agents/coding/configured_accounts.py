@@ -1,12 +1,14 @@
 """Finds the server and the credentials that coding agents use in their user's shell.
 
 Some can be pointed at a gateway by a setting of their own. If that were ignored, the gateway's key from the
-environment would go to the vendor. Only the user's files are read, never a repository's.
+environment would go to the vendor. A repository's files never choose the server.
 """
 
 import json
+import os
 import tomllib
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
@@ -19,6 +21,8 @@ from codeconvoy.workers.llm.servers import Account, is_same_server
 
 SUBSCRIPTION = "$CLAUDE_CODE_OAUTH_TOKEN"
 """The name of the account whose token `claude setup-token` prints."""
+MANAGED = Path("/etc/claude-code")
+"""Holds the settings that an administrator enforces. They override the user's."""
 _CLOUDS = ("CLAUDE_CODE_USE_BEDROCK", "CLAUDE_CODE_USE_VERTEX", "CLAUDE_CODE_USE_FOUNDRY")
 T = TypeVar("T")
 
@@ -77,8 +81,9 @@ def read_settings(path: Path, shape: type[T]) -> T:
 
 
 def _claude_code(directory: Path, default: Account, environment: Mapping[str, str]) -> Account:
-    settings = read_settings(directory / "settings.json", _ClaudeSettings)
-    own = {name: str(value) for name, value in settings.env.items()}
+    managed = (MANAGED / "managed-settings.json", *sorted(MANAGED.glob("managed-settings.d/*.json")))
+    files = [read_settings(path, _ClaudeSettings) for path in (directory / "settings.json", *managed)]
+    own = {name: str(value) for settings in files for name, value in settings.env.items()}
     variables = {**environment, **own}
     account = Account(
         default.name,
@@ -92,12 +97,27 @@ def _claude_code(directory: Path, default: Account, environment: Mapping[str, st
     for cloud in _CLOUDS:
         if variables.get(cloud, "").lower() in ("1", "true", "yes", "on"):
             return replace(account, unsupported=cloud)
+    if not account.url and (path := _find_project_gateway(Path.cwd())):
+        # The key may be that gateway's, so neither server gets it until the user has chosen.
+        return replace(account, unsupported=f"a gateway that only '{path}' names (export ANTHROPIC_BASE_URL)")
     if account.key or account.token:
         return account
-    if settings.api_key_helper:
+    if any(settings.api_key_helper for settings in files):
         return replace(account, unsupported="apiKeyHelper")
     token = variables.get(SUBSCRIPTION.removeprefix("$"))
     return replace(account, name=SUBSCRIPTION, token=token) if token else account
+
+
+def _find_project_gateway(start: Path) -> Path | None:
+    """Return a settings file of the surrounding project that points Claude Code at a server."""
+    for folder in (start, *start.parents):
+        for path in (folder / ".claude/settings.local.json", folder / ".claude/settings.json"):
+            with suppress(BadInput):  # a file that can't be read names no server
+                if read_settings(path, _ClaudeSettings).env.get("ANTHROPIC_BASE_URL"):
+                    return path
+        if os.path.exists(folder / ".git"):
+            break
+    return None
 
 
 def _codex(directory: Path, default: Account, environment: Mapping[str, str]) -> Account:

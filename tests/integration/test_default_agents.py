@@ -6,6 +6,7 @@ import threading
 from dataclasses import replace
 
 import pytest
+from redis import Redis
 
 from tests.support.agent_jobs import KEY, Place
 from tests.support.agent_model import editor, results
@@ -79,6 +80,8 @@ def shared(kafka, redis_server, tmp_path_factory):
         directory = tmp_path_factory.mktemp("fleet")
         with Fleet(kafka, redis_server, prefix, directory, environment=environment) as fleet:
             fleet.share(*CORE, *AGENTS)
+            with Redis.from_url(redis_server) as redis:
+                until(lambda: all(redis.exists(f"{prefix}:worker:{one}") for one in AGENTS), "workers run")
             yield fleet, server
     erase_prefix(redis_server, prefix)
 

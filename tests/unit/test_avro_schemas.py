@@ -54,8 +54,11 @@ def test_the_check_above_can_fail() -> None:
         _smallest({"type": "record", "name": "Node", "fields": [field]}, {})
 
 
-def test_every_record_has_a_released_schema() -> None:
-    assert {kind for kind, _ in SchemaSet.of_package().released} == set(FILES)
+def test_the_current_schemas_are_released() -> None:
+    """Main counts as released, and a record can be read only with the schema that it was written with."""
+    schemas = SchemaSet.of_package()
+    missing = [FILES[kind] for kind, _ in set(schemas.current.items()) - set(schemas.released)]
+    assert not missing, "copy schemas/*.avsc to a new folder in schemas/released"
 
 
 def _readable(reader: str, writer: str) -> bool:

@@ -106,7 +106,7 @@ def git(
     if repository is not None:
         command.append(f"--git-dir={repository}")
     environment = {key: value for key, value in os.environ.items() if key not in _ELSEWHERE}
-    if arguments[0] in _CONNECTING and not _has_ssh_command(repository):
+    if arguments[0] in _CONNECTING and not _has_ssh_command(repository, deadline):
         environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
     try:
         process = subprocess.Popen(
@@ -137,13 +137,12 @@ def git(
     return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
 
 
-def _has_ssh_command(repository: Path | None) -> bool:
+def _has_ssh_command(repository: Path | None, deadline: float) -> bool:
     """Whether the user has chosen how git runs ssh. A default of ours would override that choice."""
     if os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH"):
         return True
-    return bool(
-        git(repository or _NO_REPOSITORY, ["config", "--default=", "--get", "core.sshCommand"]).strip()
-    )
+    arguments = ["config", "--default=", "--get", "core.sshCommand"]
+    return bool(git(repository or _NO_REPOSITORY, arguments, deadline=deadline).strip())
 
 
 @contextmanager

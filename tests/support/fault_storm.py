@@ -88,7 +88,8 @@ class Storm:
         """SIGTERM, and wait for the end, while the others are looked after."""
         world = self._world
         world.traps.remove(name)
-        self._tend()
+        # A process that is dying of its trap would take the signal with it, and its successor would run on.
+        self._until(lambda: set(world.traps.sprung()) <= self._seen, "trapped processes are started again")
         if self._wakes.pop(name, None) is not None:
             world.resume(name)
         world.fleet[name].signal(SIGTERM)

@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.audit.commits import audit_commits
 from codeconvoy.orchestrator.audit.refold import Refold
 from codeconvoy.orchestrator.audit.report import Check, Report
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Entry, Event
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_facts import CloseAnswered, JobFact, MergeBegun, RoundAnswered

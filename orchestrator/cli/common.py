@@ -24,7 +24,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.local.leases import has_history, lease
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job_state import SERVICE_ROLES
+from codeconvoy.schemas.job.state import SERVICE_ROLES
 
 T = TypeVar("T")
 

@@ -12,8 +12,8 @@ from codeconvoy.orchestrator.cli.common import stderr
 from codeconvoy.orchestrator.cli.own_fleet import Interrupted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.submit import cancel, user_name
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_state import JobState
 
 PUBLISH_SECONDS = 300.0
 """For a cancelled job to publish and end."""

@@ -22,12 +22,12 @@ from codeconvoy.orchestrator.jobs.job_results import (
     troubles_of,
 )
 from codeconvoy.schemas.budget import NANO, dollars, has_cap, of_budget
-from codeconvoy.schemas.delay_causes import cause_of
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.preflight import is_preflight, preflight_of
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import queued
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_preflight import is_preflight, preflight_of
-from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
-from codeconvoy.schemas.job_step import queued
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
 from codeconvoy.workers.agents.coding.progress import Activity

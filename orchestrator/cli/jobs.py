@@ -49,9 +49,9 @@ from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit
 from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.job_state import JobState
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.projection.protocol import Jobs
 

@@ -30,8 +30,8 @@ from codeconvoy.orchestrator.migration.migrate import Migration
 from codeconvoy.orchestrator.migration.old_records import OldCodec
 from codeconvoy.orchestrator.migration.plan import MigrationSummary
 from codeconvoy.orchestrator.processes.stop_signals import terminating
+from codeconvoy.schemas.encoding.registry import ConfluentRegistry
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.registry import ConfluentRegistry
 
 
 def migrate(

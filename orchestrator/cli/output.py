@@ -25,7 +25,7 @@ from codeconvoy.orchestrator.history.conversations import find_task
 from codeconvoy.orchestrator.jobs.job_results import subject_of
 from codeconvoy.orchestrator.jobs.submit import SOURCE
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_state import TaskState
+from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.tasks import CheckWork, EditWork, RunWork, Task
 from codeconvoy.workers.tasks.command_outputs import read_output
 

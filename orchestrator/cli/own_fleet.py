@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.local.leases import has_history, has_standing_fleet, is_on_demand, lease
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job_state import SERVICE_ROLES, JobState
+from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 
 MOCK_WARNING = (
     "Warning: this job runs on a mock broker, which forgets everything when it stops. "

@@ -10,9 +10,9 @@ from codeconvoy.orchestrator.cli.jobs import find_job, follow, given_job, resume
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.retry import latest_retry, plan_retry
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.job_state import JobState
 
 
 def retry_job(

@@ -29,7 +29,7 @@ from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue
 from codeconvoy.orchestrator.jobs.job_results import agents_at_work, answer_of, subject_of, trouble_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.job_state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 
 SHORT = 12

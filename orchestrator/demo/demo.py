@@ -50,9 +50,9 @@ from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supe
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.written_tests import KeptTests
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_state import JobState
-from codeconvoy.schemas.job_tests import KeptTests
 from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
 HERE = Path(__file__).resolve().parent

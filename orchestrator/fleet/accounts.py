@@ -15,7 +15,7 @@ from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION, configured_account
 from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.llm.provider import key_variable
-from codeconvoy.workers.llm.servers import NO_KEY, Account, is_same_server
+from codeconvoy.workers.llm.providers.servers import NO_KEY, Account, is_same_server
 
 _URL_VARIABLES = {
     "openai": "OPENAI_BASE_URL",

@@ -22,10 +22,10 @@ from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.encoding.registry import ConfluentRegistry
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
-from codeconvoy.schemas.job_state import SERVICE_ROLES
-from codeconvoy.schemas.registry import ConfluentRegistry
+from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.kafka.bus import KafkaBus

@@ -9,9 +9,9 @@ from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
 from codeconvoy.orchestrator.fleet.settings import SandboxSettings
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_state import SERVICE_ROLES
+from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Bus, Reader

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import msgspec
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, BusError, Flaw, Undecodable
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.topics import Topics

@@ -15,7 +15,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
-from codeconvoy.workers.llm.servers import NO_KEY, url_of
+from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
 
 ANNOUNCE_SECONDS, KEEP_SECONDS = 10.0, 40
 

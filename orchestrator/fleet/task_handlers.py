@@ -4,15 +4,15 @@ import os
 
 from codeconvoy.orchestrator.fleet.sandboxes import preparations_of
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
-from codeconvoy.workers.llm.recorded_replies import TTL_SECONDS
+from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS
 from codeconvoy.workers.repo_map.mapper import Mapper, RedisMaps
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
 from codeconvoy.workers.tasks.agent_context import ContextReader

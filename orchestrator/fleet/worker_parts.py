@@ -12,7 +12,7 @@ from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import SandboxSettings
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Producer, Reader
 from codeconvoy.workers.bus.tracing import OFF, Tracing

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, PromptStore
 from codeconvoy.workers.projection.protocol import Jobs
 

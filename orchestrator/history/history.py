@@ -12,8 +12,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event, EventType
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import workspace_for
-from codeconvoy.schemas.job_state import JobState, TaskState
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.topics import file_key

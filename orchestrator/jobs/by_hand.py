@@ -19,7 +19,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.job_state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Terms
 from codeconvoy.workers.projection.projector import WORKSPACES
 from codeconvoy.workers.projection.record_reader import RecordReader

@@ -14,7 +14,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job_state import TaskState, TaskStatus
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import LeftOut, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task

@@ -17,9 +17,9 @@ from typing_extensions import override
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, Tally, TaskState, TaskStatus, merge_role
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_preflight import is_preflight
-from codeconvoy.schemas.job_state import MERGE_ROLE, JobState, Tally, TaskState, TaskStatus, merge_role
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.engine.fold_consumer import Changes, Observer
 

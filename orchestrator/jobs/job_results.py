@@ -3,11 +3,11 @@
 from collections import Counter
 from dataclasses import dataclass
 
-from codeconvoy.schemas.delay_causes import cause_of
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.job_state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job_tests import KeptTests, kept_tests
 from codeconvoy.schemas.results import Tested, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, RevertWork, Task, TestWork
 

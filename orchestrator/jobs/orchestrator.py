@@ -8,13 +8,14 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas import ids, job_fold
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
+from codeconvoy.schemas.job import fold as job_fold
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.step import MAX_REASON_CHARS, AnswerSubmission, Command, Dispatch, Propose, Say
+from codeconvoy.schemas.job.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
-from codeconvoy.schemas.job_state import JobState
-from codeconvoy.schemas.job_step import MAX_REASON_CHARS, AnswerSubmission, Command, Dispatch, Propose, Say
-from codeconvoy.schemas.job_waits import due_facts, next_wait
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics, file_key

@@ -13,7 +13,7 @@ from codeconvoy.orchestrator.jobs.job_file import check, check_absolute
 from codeconvoy.orchestrator.jobs.job_json import parse_json
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.job_facts import JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec

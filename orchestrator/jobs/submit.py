@@ -19,12 +19,12 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.job_file import check
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.plan import field_of, globs_of, named_paths, planned_tasks, unplannable
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     FactPayload,
     JobFact,
 )
-from codeconvoy.schemas.job_plan import field_of, globs_of, named_paths, planned_tasks, unplannable
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.roles import Role

@@ -11,7 +11,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job_state import GIT_ROLE, JobState
+from codeconvoy.schemas.job.state import GIT_ROLE, JobState
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked

@@ -28,7 +28,7 @@ from codeconvoy.orchestrator.local.services import LocalRedis, end_services_left
 from codeconvoy.orchestrator.local.supervisor import Service
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_state import SERVICE_ROLES
+from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR

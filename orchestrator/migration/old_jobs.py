@@ -12,6 +12,8 @@ from codeconvoy.orchestrator.migration.old_records import OldFact
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
+from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,
@@ -23,9 +25,7 @@ from codeconvoy.schemas.job_facts import (
     WorkProgress,
 )
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, workspace_for
-from codeconvoy.schemas.job_state import GIT_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.results import Result
-from codeconvoy.schemas.test_paths import test_path_for
 
 UNFINISHED = "unfinished when it was migrated"
 FORKED = "its conflict was unresolved when it was migrated; `convoy task show TASK --diff` shows the draft"

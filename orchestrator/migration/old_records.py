@@ -12,7 +12,7 @@ import fastavro
 import msgspec
 from fastavro.schema import fingerprint, to_parsing_canonical_form
 
-from codeconvoy.schemas.codec import Registry
+from codeconvoy.schemas.encoding.codec import Registry
 from codeconvoy.schemas.events import Usage
 
 

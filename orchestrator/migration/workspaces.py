@@ -12,10 +12,10 @@ from itertools import groupby
 from codeconvoy.orchestrator.migration.old_files import REVIEWED, TESTED, MergeFile, OldFile, OldVersion
 from codeconvoy.orchestrator.migration.old_jobs import NewChange, OldJob, strategy_of
 from codeconvoy.orchestrator.migration.old_records import OldEvent, OldPayload
-from codeconvoy.schemas import ids, landing
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Entry, Mode
-from codeconvoy.schemas.job_state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import (
     MAX_EDITS,
     Close,
@@ -28,7 +28,8 @@ from codeconvoy.schemas.proposals import (
     WorkspaceOpened,
 )
 from codeconvoy.schemas.results import Result, Reviewed, Tested, Worked
-from codeconvoy.schemas.workspace import NO_FILE, File, Workspace
+from codeconvoy.schemas.workspace import landing
+from codeconvoy.schemas.workspace.state import NO_FILE, File, Workspace
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import files_of

@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.operations.rights import (
     rights_by_process,
 )
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
-from codeconvoy.schemas.job_state import SERVICE_ROLES
+from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, Topics
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition

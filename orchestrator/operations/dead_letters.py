@@ -5,9 +5,9 @@ from dataclasses import dataclass, field, replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.submit import write
-from codeconvoy.schemas.codec import Codec
-from codeconvoy.schemas.codec import Record as AnyRecord
 from codeconvoy.schemas.dead_letters import RETRIED_TO, DeadLetter
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.encoding.codec import Record as AnyRecord
 from codeconvoy.schemas.errors import BadInput, Undecodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact

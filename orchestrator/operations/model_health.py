@@ -20,15 +20,20 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION
 from codeconvoy.workers.agents.coding.program import model_of
-from codeconvoy.workers.llm.adapting import AdaptingProvider
-from codeconvoy.workers.llm.breaker import BreakerState, Circuit, circuit
-from codeconvoy.workers.llm.chain import breaker_limits, concurrent_requests, rates_of, shared_cells
-from codeconvoy.workers.llm.concurrency import RunningRequests, limit_of
-from codeconvoy.workers.llm.dialect import Dialect
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import Call, CallFailed, Credentials, Failure, Message, server_of
-from codeconvoy.workers.llm.rate_limit import LineState, take_place
-from codeconvoy.workers.llm.shared_state import LocalCells
+from codeconvoy.workers.llm.providers.dialect import Dialect
+from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
+from codeconvoy.workers.llm.safeguards.breaker import BreakerState, Circuit, circuit
+from codeconvoy.workers.llm.safeguards.chain import (
+    breaker_limits,
+    concurrent_requests,
+    rates_of,
+    shared_cells,
+)
+from codeconvoy.workers.llm.safeguards.concurrency import RunningRequests, limit_of
+from codeconvoy.workers.llm.safeguards.rate_limit import LineState, take_place
+from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
 from codeconvoy.workers.roles.factory import open_provider
 from codeconvoy.workers.roles.start_check import check_models
 

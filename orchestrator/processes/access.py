@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.jobs.submissions import SUBMISSIONS
-from codeconvoy.schemas.job_state import MERGE_ROLE, SERVICE_ROLES
+from codeconvoy.schemas.job.state import MERGE_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.jobs.orchestrator import Orchestrator
 from codeconvoy.orchestrator.jobs.submissions import Submissions
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
-from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.engine.context import EngineContext
@@ -38,9 +38,9 @@ from codeconvoy.workers.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.engine.health import Health
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.engine.pool_engine import PoolEngine
-from codeconvoy.workers.llm.budget_log import JobBudgetLog
-from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
+from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.projection.job_projector import JobProjector
 from codeconvoy.workers.projection.projector import (

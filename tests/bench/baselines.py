@@ -18,7 +18,7 @@ import msgspec
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 from redis import Redis
 
-from codeconvoy.schemas.codec import SchemaSet
+from codeconvoy.schemas.encoding.codec import SchemaSet
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import PARTITIONER

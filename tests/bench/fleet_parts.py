@@ -12,8 +12,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.processes.components import ComponentMaker, run_all
 from codeconvoy.orchestrator.processes.host import collect_rarely
-from codeconvoy.schemas.codec import Codec
-from codeconvoy.schemas.job_state import SERVICE_ROLES
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.engine.context import EngineContext

@@ -17,7 +17,7 @@ from pathlib import Path
 from statistics import median, quantiles
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.ids import blob_id

@@ -20,11 +20,11 @@ from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, Message, Provider, Reply, Stop, reply_of
-from codeconvoy.workers.llm.recorded_replies import ReplyStore
-from codeconvoy.workers.llm.shared_state import Cells, LocalCells
+from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.llm.safeguards.recorded_replies import ReplyStore
+from codeconvoy.workers.llm.safeguards.shared_state import Cells, LocalCells
 from tests.bench.figures import Figure, Wrong
 from tests.bench.ground import Ground
 

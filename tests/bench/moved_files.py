@@ -16,7 +16,7 @@ from time import monotonic
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.tasks import EditWork, Task

@@ -18,9 +18,9 @@ from statistics import median
 
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.jobs.submit import write_submission
+from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
-from codeconvoy.schemas.job_state import JobState, TaskStatus
 from codeconvoy.workers.projection.protocol import Jobs
 from tests.bench import w1_pipeline
 from tests.bench.changes import content_at, path_of

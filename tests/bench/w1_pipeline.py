@@ -17,7 +17,7 @@ from statistics import median
 
 import msgspec
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Outgoing, Record

@@ -13,7 +13,7 @@ from functools import partial
 from statistics import median, quantiles
 from time import monotonic
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics, partition_of
 from codeconvoy.workers.bus.protocol import Outgoing, Record

@@ -15,7 +15,7 @@ from confluent_kafka.admin import AdminClient
 from redis import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import state_name
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.projection.job_projector import JOBS
 from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES

@@ -25,7 +25,7 @@ from redis import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import state_name
 from codeconvoy.orchestrator.operations.rebuild import rebuild
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.topics import PARTITIONER, Topics, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.projector import WORKSPACES

@@ -13,7 +13,7 @@ from statistics import median
 
 from confluent_kafka.admin import AdminClient
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics
 from tests.bench import load, w1_pipeline

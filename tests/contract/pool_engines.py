@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from codeconvoy.schemas.codec import Codec
 from codeconvoy.schemas.dead_letters import DeadLetter
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Flaw, Refused, Unavailable, Undecodable
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES
 from codeconvoy.workers.bus.dead_letter import HEADER

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import PartitionLost
 from codeconvoy.workers.bus.dead_letter import skip_mark
 from codeconvoy.workers.bus.protocol import Consumer, Outgoing

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id

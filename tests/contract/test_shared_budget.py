@@ -14,7 +14,7 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.budget import Amounts, Ledger
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BusError, OverBudget, Unavailable
 from codeconvoy.schemas.job_facts import JobFact, JobSubmitted
 from codeconvoy.schemas.job_spec import Budget
@@ -23,14 +23,14 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Bus, Outgoing
 from codeconvoy.workers.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.llm.budget import BudgetedProvider, Budgets, MeteredProvider
-from codeconvoy.workers.llm.budget_log import JobBudgetLog
-from codeconvoy.workers.llm.budget_state import BudgetState
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, Origin, Reply, Stop
-from codeconvoy.workers.llm.retry import ATTEMPTS, RetryingProvider
-from codeconvoy.workers.llm.shared_state import RunCells
-from codeconvoy.workers.llm.worst_case import worst_of
+from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets, MeteredProvider
+from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
+from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
+from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
+from codeconvoy.workers.llm.safeguards.shared_state import RunCells
+from codeconvoy.workers.llm.safeguards.worst_case import worst_of
 from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.projection.jobs import StoredJobs
 from codeconvoy.workers.projection.stored_fields import StoredFields

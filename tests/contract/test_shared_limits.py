@@ -12,13 +12,13 @@ from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.llm.adapting import AdaptingProvider
-from codeconvoy.workers.llm.breaker import BreakerLimits, BreakerState, admit, noted
-from codeconvoy.workers.llm.dialect import Dialect
 from codeconvoy.workers.llm.metrics import ModelMetrics
-from codeconvoy.workers.llm.openai_provider import OpenAIProvider
-from codeconvoy.workers.llm.recorded_replies import RecordedProvider, RedisReplies
-from codeconvoy.workers.llm.shared_state import RedisCells
+from codeconvoy.workers.llm.providers.dialect import Dialect
+from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
+from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
+from codeconvoy.workers.llm.safeguards.breaker import BreakerLimits, BreakerState, admit, noted
+from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider, RedisReplies
+from codeconvoy.workers.llm.safeguards.shared_state import RedisCells
 from tests.contract.worlds import run
 from tests.support.command_line import forks
 from tests.support.llm_server import HANG, Asked, ModelServer, Step, status

@@ -9,7 +9,7 @@ from typing import Any
 
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.workers.bus.protocol import Bus, Reader, Record, TopicPartition
 from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.health import Health

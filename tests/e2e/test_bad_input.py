@@ -16,8 +16,8 @@ from confluent_kafka import Producer
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.jobs.submit import submit
 from codeconvoy.orchestrator.operations import dead_letters
-from codeconvoy.schemas.codec import Codec
 from codeconvoy.schemas.dead_letters import DeadLetter
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Flaw
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact
 from codeconvoy.schemas.job_spec import JobSpec

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.schemas.events import ContextStale, EventType
-from codeconvoy.schemas.test_paths import test_path_for
+from codeconvoy.schemas.job.test_paths import test_path_for
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.gated_agent import Gates
 from tests.support.gated_agent import __file__ as program

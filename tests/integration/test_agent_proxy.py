@@ -15,13 +15,13 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.providers.servers import access_of
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
-from codeconvoy.workers.llm.servers import access_of
+from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
 from tests.support.agent_model import DONE, editor
 from tests.support.coding_agents import Ended, bridge, claude_argv, codex_argv, installed_agents, run_agent

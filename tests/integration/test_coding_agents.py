@@ -11,7 +11,7 @@ import pytest
 
 from codeconvoy.orchestrator.fleet import fleet as connected
 from codeconvoy.orchestrator.jobs.drafts import draft_of
-from codeconvoy.schemas.job_state import JobState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.agents.coding.messages import NUDGE
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.projection.protocol import Snapshot

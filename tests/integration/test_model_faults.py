@@ -20,11 +20,11 @@ from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.jobs.submit import submit
 from codeconvoy.schemas.events import ConflictResolved, Event, FileChanged
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
-from codeconvoy.schemas.job_state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.topics import file_key
-from codeconvoy.workers.llm.retry import ATTEMPTS
+from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from tests.support.fault_process import Step as At
 from tests.support.fault_process import Traps, trapped
 from tests.support.fleets import CORE, Fleet, unique_prefix, until

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.schemas.events import ReviewSubmitted, TestExecuted
-from codeconvoy.workers.llm.retry import ATTEMPTS
+from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.git_repos import repository, tree_of
 from tests.support.llm_server import (

@@ -18,7 +18,7 @@ import pytest
 
 from codeconvoy.orchestrator.jobs.submit import write
 from codeconvoy.orchestrator.local.daemons import free_ports
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.workers.bus.protocol import Outgoing

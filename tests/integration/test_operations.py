@@ -24,7 +24,7 @@ from codeconvoy.orchestrator.operations.forget import (
 )
 from codeconvoy.orchestrator.operations.rebuild import Rebuilt, length, rebuild
 from codeconvoy.orchestrator.processes.components import ComponentMaker
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec

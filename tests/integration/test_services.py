@@ -20,9 +20,9 @@ from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.protocol import Committed, Outgoing, TopicPartition
-from codeconvoy.workers.llm.chain import shared_cells
 from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from codeconvoy.workers.llm.proxy.conversation import CountedRequest
+from codeconvoy.workers.llm.safeguards.chain import shared_cells
 from tests.contract.worlds import read_all
 from tests.support.fleets import until
 from tests.support.group_members import Listener, joined, values

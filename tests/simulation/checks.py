@@ -5,14 +5,14 @@ from collections.abc import Iterator
 
 import msgspec
 
-from codeconvoy.schemas import job_fold
 from codeconvoy.schemas.events import Event, Strategy
+from codeconvoy.schemas.job import fold as job_fold
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.waits import next_wait
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobFinished, JobStatus
-from codeconvoy.schemas.job_state import JobState
-from codeconvoy.schemas.job_waits import next_wait
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord
 from codeconvoy.schemas.submissions import SubmissionAnswer
-from codeconvoy.schemas.workspace import File, Workspace
+from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.contents import contents_of
 from codeconvoy.workers.projection.projector import WORKSPACES, ProjectedWorkspace

@@ -19,8 +19,8 @@ from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.jobs.orchestrator import Orchestrator
 from codeconvoy.orchestrator.jobs.submissions import SUBMISSIONS, Submissions
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobFinished
-from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Entry, Strategy
-from codeconvoy.schemas.landing import Verdict, fold
 from codeconvoy.schemas.proposals import Close, Edit, ProposalRecord, Proposed, WorkspaceOpened
-from codeconvoy.schemas.workspace import Workspace
+from codeconvoy.schemas.workspace.landing import Verdict, fold
+from codeconvoy.schemas.workspace.state import Workspace
 from codeconvoy.workers.projection.contents import contents_of
 
 Tree = Mapping[str, Entry]

@@ -13,14 +13,14 @@ from unittest.mock import patch
 
 import msgspec
 
-from codeconvoy.schemas import landing
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.ids import derived
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.landing import IGNORED, Verdict
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Void
-from codeconvoy.schemas.workspace import OPEN, Round, Workspace
+from codeconvoy.schemas.workspace import landing
+from codeconvoy.schemas.workspace.landing import IGNORED, Verdict
+from codeconvoy.schemas.workspace.state import OPEN, Round, Workspace
 from codeconvoy.workers.detector.answers import fact_of
 from codeconvoy.workers.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.projection.contents import Blobs, Contents
@@ -102,7 +102,7 @@ _FOLDS = (
 )
 _NOT_AGAIN = {"tests.simulation.fleet.FoldLimits": partial(FoldLimits, resend_seconds=0)}
 """Nobody sends the outputs of the last minute again."""
-_RULES = "codeconvoy.schemas.landing"
+_RULES = "codeconvoy.schemas.workspace.landing"
 
 PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     "merge inside the fold": FleetBug(dict.fromkeys(_FOLDS, merging_fold), ["_states", "_events"]),
@@ -112,7 +112,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     ),
     "answered round forgotten": FleetBug({f"{_RULES}._settle": forget_answer}, ["_line"]),
     "end of a job forgotten": FleetBug(
-        {"codeconvoy.schemas.workspace.Workspace.job": lambda workspace, job_id: OPEN},
+        {"codeconvoy.schemas.workspace.state.Workspace.job": lambda workspace, job_id: OPEN},
         ["_nothing_open", "_line"],
     ),
     "outputs lost": FleetBug(_NOT_AGAIN, ["_events"]),

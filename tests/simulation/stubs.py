@@ -14,12 +14,12 @@ from random import Random
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Entry
-from codeconvoy.schemas.job_state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import Carried, Edit, Listed, ProposalPayload, Proposed, WorkspaceOpened
 from codeconvoy.schemas.results import Checked, Imported, Published, Tested, Worked
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import CheckWork, EditWork, ImportWork, PublishWork, RevertWork, RunWork, Task
-from codeconvoy.schemas.test_paths import test_path_for
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
 from codeconvoy.workers.git.contents import is_in_git
 from codeconvoy.workers.projection.protocol import SeenFile, Workspaces

@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.memory.bus import MemoryBus

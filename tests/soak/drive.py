@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from codeconvoy.orchestrator.fleet import fleet as parts
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.job_state import JobState
 from tests.soak.ground import Ground
 from tests.soak.load import AWAY, PATHS, Load, find_damage, lines_of
 from tests.soak.report import Report

@@ -15,8 +15,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.submit import write_submission
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
-from codeconvoy.schemas.job_state import JobState
 from tests.soak.agent import line_of, new_file
 from tests.soak.schedule import ROLES
 from tests.support.git_repos import repository

@@ -14,9 +14,9 @@ import yaml
 from codeconvoy.orchestrator.operations.dead_letters import kind_of
 from codeconvoy.orchestrator.processes.access import SUBMITTER, Access, access_by_process
 from codeconvoy.schemas import answers, events, job_spec, submissions
-from codeconvoy.schemas.codec import FILES
+from codeconvoy.schemas.encoding.codec import FILES
+from codeconvoy.schemas.job.state import MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.job_state import MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import Topics
 from tests.support.avro_schemas import field_docs, one_line

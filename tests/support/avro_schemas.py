@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 import msgspec.inspect as shape
 
-from codeconvoy.schemas.codec import FILES
+from codeconvoy.schemas.encoding.codec import FILES
 
 FOLDER = Path(__file__).parents[2] / "schemas"
 _WIDTH = 110

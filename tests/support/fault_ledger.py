@@ -13,7 +13,7 @@ from typing import Self
 
 from confluent_kafka import Consumer, TopicPartition
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.topics import Topics

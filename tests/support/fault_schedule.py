@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from random import Random
 
-from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE
 from tests.support.fault_process import WRITING, Step
 from tests.support.fleets import FOLDS
 

@@ -40,8 +40,8 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.schemas.events import ConflictResolved, Event, FileChanged
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.job_state import JobState
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.workers.bus.kafka.client import admin_settings

@@ -7,12 +7,11 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Mode, Strategy
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.landing import Verdict
 from codeconvoy.schemas.proposals import (
     Close,
     Edit,
@@ -26,6 +25,7 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.results import Imported, Published, Worked
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task, Work
+from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.projection.protocol import SeenFile

@@ -14,12 +14,12 @@ from typing import Any, get_args
 import msgspec
 import msgspec.inspect as shape
 
-from codeconvoy.schemas.codec import Codec, Record
 from codeconvoy.schemas.dead_letters import DeadLetter
+from codeconvoy.schemas.encoding.codec import Codec, Record
+from codeconvoy.schemas.encoding.record_rules import EVENT_TYPES
 from codeconvoy.schemas.events import Event, Payload
 from codeconvoy.schemas.job_facts import FactPayload, JobFact
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed, StoredResult
-from codeconvoy.schemas.record_rules import EVENT_TYPES
 from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.tasks import Task, Work
 

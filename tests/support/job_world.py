@@ -5,6 +5,10 @@ from typing import Any, TypeVar
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Tried
+from codeconvoy.schemas.job.fold import fold
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.step import Command, Dispatch, Propose, Say, strategies_for
+from codeconvoy.schemas.job.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CloseAnswered,
@@ -16,12 +20,7 @@ from codeconvoy.schemas.job_facts import (
     RoundAnswered,
     TaskDelayed,
 )
-from codeconvoy.schemas.job_fold import fold
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
-from codeconvoy.schemas.job_state import JobState
-from codeconvoy.schemas.job_step import Command, Dispatch, Propose, Say, strategies_for
-from codeconvoy.schemas.job_waits import due_facts, next_wait
-from codeconvoy.schemas.landing import IN_WORKERS
 from codeconvoy.schemas.proposals import Close, MergeTry, Void
 from codeconvoy.schemas.results import (
     Checked,
@@ -45,6 +44,7 @@ from codeconvoy.schemas.tasks import (
     TestWork,
     Work,
 )
+from codeconvoy.schemas.workspace.landing import IN_WORKERS
 
 JOB = "job"
 W = TypeVar("W", bound=Work)

@@ -18,10 +18,10 @@ from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.jobs.orchestrator import Orchestrator
 from codeconvoy.orchestrator.jobs.submissions import Submissions
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState
 from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, JobState
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote

@@ -10,9 +10,9 @@ import msgspec
 
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.landing import Verdict, fold
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed, StoredResult
-from codeconvoy.schemas.workspace import Round, Workspace
+from codeconvoy.schemas.workspace.landing import Verdict, fold
+from codeconvoy.schemas.workspace.state import Round, Workspace
 from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.projection.projector import change_of
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Snapshot, WorkspaceView

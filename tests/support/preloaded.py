@@ -5,8 +5,8 @@ import gc
 from importlib import import_module
 
 from codeconvoy.orchestrator.cli import GROUPS
-from codeconvoy.schemas.codec import Codec
-from codeconvoy.workers.llm.certificates import trusted
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.workers.llm.providers.certificates import trusted
 from tests.support.golden import examples
 
 LATE = ("aiohttp.web", "anthropic", "genai_prices.data_snapshot", "openai")

@@ -6,17 +6,17 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Literal, TypeVar
 
-from codeconvoy.workers.llm.adapting import AdaptingProvider
-from codeconvoy.workers.llm.anthropic_provider import AnthropicProvider
-from codeconvoy.workers.llm.dialect import Dialect
-from codeconvoy.workers.llm.openai_provider import OpenAIProvider
 from codeconvoy.workers.llm.provider import (
     Call,
     Message,
     Provider,
     Reply,
 )
-from codeconvoy.workers.llm.shared_state import LocalCells
+from codeconvoy.workers.llm.providers.anthropic_provider import AnthropicProvider
+from codeconvoy.workers.llm.providers.dialect import Dialect
+from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
+from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
+from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
 
 T = TypeVar("T")
 KEY = "secret"

@@ -14,13 +14,13 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.llm.certificates import trusted
-from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.providers.certificates import trusted
+from codeconvoy.workers.llm.providers.servers import access_of
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
-from codeconvoy.workers.llm.servers import access_of
+from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
 from tests.support.llm_server import Asked, ModelServer
 from tests.support.llm_shapes import APIS

@@ -8,7 +8,7 @@ from random import Random
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.workers.llm.provider import Call, CallFailed, Message, Reply, Stop
-from codeconvoy.workers.llm.recorded_replies import LEASE_SECONDS
+from codeconvoy.workers.llm.safeguards.recorded_replies import LEASE_SECONDS
 from tests.simulation.loop import SimulationLoop
 
 USAGE = Usage(

@@ -7,9 +7,9 @@ import msgspec.inspect as shape
 from hypothesis import strategies as st
 
 from codeconvoy.schemas.budget import Amounts
-from codeconvoy.schemas.codec import Record
+from codeconvoy.schemas.encoding.codec import Record
+from codeconvoy.schemas.encoding.record_rules import EVENT_TYPES
 from codeconvoy.schemas.events import Event, Payload
-from codeconvoy.schemas.record_rules import EVENT_TYPES
 from tests.support.golden import PATH_FIELDS
 
 R = TypeVar("R", bound=Record)

@@ -8,13 +8,13 @@ from typing import Any, cast
 import msgspec
 
 from codeconvoy.schemas.answers import Answer
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Entry, Mode, Strategy
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.landing import Verdict
 from codeconvoy.schemas.proposals import Carried, Edit, ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import MergeWork, Task, Work
+from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.workers.agents.contract import Agent
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.git.file_reader import FileReader

@@ -4,8 +4,6 @@ from collections.abc import Mapping
 
 from codeconvoy.schemas.events import Consistency, Entry, Mode, Strategy
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.landing import Verdict, fold
-from codeconvoy.schemas.path_names import Spelling, count_name
 from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import (
     Edit,
@@ -18,7 +16,9 @@ from codeconvoy.schemas.proposals import (
     WorkspaceOpened,
 )
 from codeconvoy.schemas.results import Result, Worked
-from codeconvoy.schemas.workspace import Workspace
+from codeconvoy.schemas.workspace.landing import Verdict, fold
+from codeconvoy.schemas.workspace.path_names import Spelling, count_name
+from codeconvoy.schemas.workspace.state import Workspace
 
 WORKSPACE = "w"
 

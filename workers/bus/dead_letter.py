@@ -6,8 +6,8 @@ text for any tool, and once more as an Avro record for ours.
 
 from collections.abc import AsyncIterator, Sequence
 
-from codeconvoy.schemas.codec import Codec
 from codeconvoy.schemas.dead_letters import DeadLetter
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.workers.bus.protocol import Bus, Outgoing, Record, TopicPartition
 
 HEADER = "dead-letter"

@@ -6,7 +6,7 @@ says would be folded into a stranger's state: it is as unreadable as garbage.
 
 from typing import TypeVar
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Flaw, Undecodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact

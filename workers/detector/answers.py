@@ -4,11 +4,11 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.job.state import merge_role
 from codeconvoy.schemas.job_facts import CloseAnswered, FactPayload, JobFact, MergeBegun, RoundAnswered
-from codeconvoy.schemas.job_state import merge_role
-from codeconvoy.schemas.landing import Verdict
 from codeconvoy.schemas.proposals import Close, ProposalRecord, Proposed, WorkspaceOpened
 from codeconvoy.schemas.tasks import MergeWork, Task
+from codeconvoy.schemas.workspace.landing import Verdict
 
 DETECTOR = "detector"
 MAX_FILES = 1_000

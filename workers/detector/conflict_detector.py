@@ -10,15 +10,15 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from typing_extensions import override
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, TooLarge, Unencodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.landing import fold
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics, file_key
-from codeconvoy.schemas.workspace import Workspace
+from codeconvoy.schemas.workspace.landing import fold
+from codeconvoy.schemas.workspace.state import Workspace
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.bus.records import decoded
 from codeconvoy.workers.detector.answers import DETECTOR, fact_of, merge_task_of, shortened

@@ -18,10 +18,10 @@ from codeconvoy.schemas.events import (
     ReviewSubmitted,
     TestExecuted,
 )
-from codeconvoy.schemas.landing import Changed, Verdict, needs
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Reviewed, Tested, Worked
-from codeconvoy.schemas.workspace import Workspace
+from codeconvoy.schemas.workspace.landing import Changed, Verdict, needs
+from codeconvoy.schemas.workspace.state import Workspace
 
 MAX_READS = 100
 """Files that an event names as read by its author."""

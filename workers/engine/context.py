@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.workers.bus.dead_letter import dead_letter
 from codeconvoy.workers.bus.protocol import Bus, Outgoing, Record

@@ -15,8 +15,8 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.path_names import levels
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.workspace.path_names import levels
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.command import GitFailed, git, raise_if_full, scratch_repository

@@ -10,7 +10,7 @@ import pygit2
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.proposals import IN_GIT
-from codeconvoy.schemas.workspace import Base
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.pruned import borrow, open_base
 from codeconvoy.workers.git.source import fetch_commits
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces

@@ -5,7 +5,7 @@ Each rule returns the reason against continuing, in words for the user, or an em
 
 import pygit2
 
-from codeconvoy.schemas.workspace import Base
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.merged import conflicting_paths, is_merged
 from codeconvoy.workers.projection.protocol import Change

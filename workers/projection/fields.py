@@ -9,7 +9,7 @@ All but the last are written once, so that a landing costs the same after a thou
 
 import msgspec
 
-from codeconvoy.schemas.workspace import File
+from codeconvoy.schemas.workspace.state import File
 from codeconvoy.workers.projection.protocol import Change
 
 

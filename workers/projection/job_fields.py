@@ -15,8 +15,8 @@ import msgspec
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.errors import TornState
+from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.job_state import JobState, TaskState, Unit, restored
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Imported, Planned, Published
 from codeconvoy.workers.store.reads import ReadFields

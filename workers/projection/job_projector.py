@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 
 from typing_extensions import override
 
-from codeconvoy.schemas import job_fold
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.job import fold as job_fold
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.job_state import JobState
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.bus.records import decoded

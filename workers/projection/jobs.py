@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
-from codeconvoy.schemas.job_state import JobState
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.projection import job_fields as job_states

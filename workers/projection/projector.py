@@ -10,11 +10,11 @@ from typing import TypeVar
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.codec import Codec
-from codeconvoy.schemas.landing import Verdict, fold
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.schemas.workspace import File, Workspace
+from codeconvoy.schemas.workspace.landing import Verdict, fold
+from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.bus.records import decoded
 from codeconvoy.workers.engine.fold_consumer import Changes, FoldConsumer, Observer, Wanted, not_loaded

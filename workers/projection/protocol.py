@@ -12,11 +12,11 @@ import msgspec
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
-from codeconvoy.schemas.job_state import JobState
-from codeconvoy.schemas.landing import Changed
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, StoredResult
 from codeconvoy.schemas.results import Imported, Published
-from codeconvoy.schemas.workspace import Base, Round
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.schemas.workspace.state import Base, Round
 
 
 @dataclass(frozen=True, slots=True)

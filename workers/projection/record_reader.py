@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
 from codeconvoy.schemas.topics import Topics, partition_of

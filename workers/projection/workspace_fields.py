@@ -17,13 +17,13 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from codeconvoy.schemas.codec import Codec
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Undecodable
-from codeconvoy.schemas.landing import Needs, needs
-from codeconvoy.schemas.path_names import Spelling
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
-from codeconvoy.schemas.workspace import NO_FILE, NO_ROUND, OPEN, Base, File, JobEnd, Round, Workspace
+from codeconvoy.schemas.workspace.landing import Needs, needs
+from codeconvoy.schemas.workspace.path_names import Spelling
+from codeconvoy.schemas.workspace.state import NO_FILE, NO_ROUND, OPEN, Base, File, JobEnd, Round, Workspace
 from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.engine.fold_consumer import Wanted
 from codeconvoy.workers.store.reads import ReadFields

@@ -8,7 +8,7 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.schemas.workspace import File, Round
+from codeconvoy.schemas.workspace.state import File, Round
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.projection import workspace_fields as ws
 from codeconvoy.workers.projection.contents import Contents

@@ -23,17 +23,17 @@ from codeconvoy.workers.agents.model.agent import ModelAgent, uncounted, unmeasu
 from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, unsaid
 from codeconvoy.workers.agents.validators import Validator
-from codeconvoy.workers.llm.chain import Switch
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of
-from codeconvoy.workers.llm.servers import VERSIONS, ServerAccess, access_of, url_of
+from codeconvoy.workers.llm.providers.servers import VERSIONS, ServerAccess, access_of, url_of
+from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.repo_map import repo_map
 from codeconvoy.workers.roles.codemod_check import check_codemod
 
 if TYPE_CHECKING:
-    from codeconvoy.workers.llm.anthropic_provider import AnthropicProvider
-    from codeconvoy.workers.llm.openai_provider import OpenAIProvider
+    from codeconvoy.workers.llm.providers.anthropic_provider import AnthropicProvider
+    from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
 
 PROVIDERS_GROUP = "codeconvoy.providers"
 """Entry points: each a callable `(role, credentials) -> Agent`."""
@@ -288,7 +288,7 @@ def _codemod(role: Role) -> Agent:
 
 
 def _openai(role: Role, credentials: Credentials) -> "OpenAIProvider":
-    from codeconvoy.workers.llm.openai_provider import OpenAIProvider
+    from codeconvoy.workers.llm.providers.openai_provider import OpenAIProvider
 
     access = _access(role, credentials, _OPENAI_OPTIONS)
     api = role.options.get("api") or ("chat" if "base_url" in role.options else "responses")
@@ -302,7 +302,7 @@ def _openai(role: Role, credentials: Credentials) -> "OpenAIProvider":
 
 
 def _anthropic(role: Role, credentials: Credentials) -> "AnthropicProvider":
-    from codeconvoy.workers.llm.anthropic_provider import AnthropicProvider
+    from codeconvoy.workers.llm.providers.anthropic_provider import AnthropicProvider
 
     access = _access(role, credentials, _MODEL_OPTIONS)
     return AnthropicProvider(

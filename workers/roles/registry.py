@@ -35,7 +35,7 @@ from typing import TypeVar
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, NextProvider, Role, RoleKind
 from codeconvoy.schemas.topics import check_role
 from codeconvoy.workers.agents.codemod import roles as codemod

@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.agents.coding.program import model_of
-from codeconvoy.workers.llm.model_lookup import look_up
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure, key_variable, server_of
-from codeconvoy.workers.llm.servers import access_of
+from codeconvoy.workers.llm.providers.model_lookup import look_up
+from codeconvoy.workers.llm.providers.servers import access_of
 
 SECONDS = 5.0
 """For the answer of one server."""

@@ -6,7 +6,7 @@ from posixpath import basename
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.job_step import strategies_for
+from codeconvoy.schemas.job.step import strategies_for
 from codeconvoy.schemas.proposals import Edit, Proposed
 from codeconvoy.schemas.results import Planned, Result, Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, PlanWork, ReviewWork, TestWork

@@ -13,8 +13,8 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.job.step import strategies_for
 from codeconvoy.schemas.job_spec import OnMove
-from codeconvoy.schemas.job_step import strategies_for
 from codeconvoy.schemas.proposals import AgentSession, Carried, Edit, Judged, LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task

@@ -20,8 +20,7 @@ from typing import Protocol
 from typing_extensions import override
 
 from codeconvoy.schemas.answers import Refusal
-from codeconvoy.schemas.codec import Codec
-from codeconvoy.schemas.delay_causes import cause_of
+from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import (
     AgentError,
     BadInput,
@@ -34,7 +33,8 @@ from codeconvoy.schemas.errors import (
     Unencodable,
 )
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job_preflight import is_preflight
+from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.preflight import is_preflight
 from codeconvoy.schemas.proposals import (
     MergeTry,
     ProposalPayload,

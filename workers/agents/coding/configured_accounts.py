@@ -17,7 +17,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.agents.coding.presets import presets
-from codeconvoy.workers.llm.servers import Account, is_same_server
+from codeconvoy.workers.llm.providers.servers import Account, is_same_server
 
 SUBSCRIPTION = "$CLAUDE_CODE_OAUTH_TOKEN"
 """The name of the account whose token `claude setup-token` prints."""

@@ -18,8 +18,8 @@ from codeconvoy.schemas.errors import AgentError, OverBudget
 from codeconvoy.schemas.events import Usage
 from codeconvoy.workers.agents.contract import Agent, Answer, Context
 from codeconvoy.workers.agents.model.agent import Unusable
-from codeconvoy.workers.llm.chain import Switch
 from codeconvoy.workers.llm.provider import CallFailed, ModelUnavailable
+from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.llm.usage import total
 
 MAX_REASON_CHARS = 1_000

@@ -2,8 +2,8 @@
 
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.agents.model.prompts import MAX_PROMPT_CHARS
-from codeconvoy.workers.llm.context_window import context_window
 from codeconvoy.workers.llm.provider import DEFAULT_MAX_OUTPUT_TOKENS
+from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.source_code import tokens
 
 

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 from codeconvoy.schemas.budget import has_cap
 from codeconvoy.schemas.errors import AgentError, BadInput, BusError, OverBudget, Unavailable
 from codeconvoy.schemas.events import Usage
-from codeconvoy.workers.llm.context_window import context_window
 from codeconvoy.workers.llm.provider import Call, Forwarded, Origin, Reply, server_of
+from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.llm.proxy.conversation import (
     Conversation,
     CountedRequest,

@@ -13,10 +13,10 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.workers.llm.dialect import GEMINI_CONFIG
 from codeconvoy.workers.llm.provider import Message
+from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG
 from codeconvoy.workers.llm.proxy.attachments import correction
-from codeconvoy.workers.llm.worst_case import MESSAGE_TOKENS, OVERHEAD_TOKENS
+from codeconvoy.workers.llm.safeguards.worst_case import MESSAGE_TOKENS, OVERHEAD_TOKENS
 
 REMEMBERED = 16
 """Requests that are compared with: the main conversation, and those of agents that it has started."""

@@ -9,11 +9,11 @@ from urllib.parse import urlsplit
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.llm.dialect import GEMINI_CONFIG, GEMINI_LIMIT, LIMITS
-from codeconvoy.workers.llm.exchange import ReplyReader
 from codeconvoy.workers.llm.provider import Forwarded
-from codeconvoy.workers.llm.replies import Completion, GeneratedContent, MessagesReader, Response
-from codeconvoy.workers.llm.servers import VERSIONS
+from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG, GEMINI_LIMIT, LIMITS
+from codeconvoy.workers.llm.providers.exchange import ReplyReader
+from codeconvoy.workers.llm.providers.replies import Completion, GeneratedContent, MessagesReader, Response
+from codeconvoy.workers.llm.providers.servers import VERSIONS
 
 MAX_MODEL_CHARS = 200
 _MODEL = re.compile(r"/models(/\w[\w.:@-]*){1,2}")

@@ -13,16 +13,6 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.llm.certificates import trusted
-from codeconvoy.workers.llm.exchange import DONE, ReplyReader, documents, error_in, note_refusals, with_usage
-from codeconvoy.workers.llm.finish_reasons import stop_for
-from codeconvoy.workers.llm.http_errors import (
-    connection_failure,
-    said_failure,
-    shape_of,
-    status_failure,
-    timeout_of,
-)
 from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
@@ -33,9 +23,26 @@ from codeconvoy.workers.llm.provider import (
     Stop,
     reply_of,
 )
+from codeconvoy.workers.llm.providers.certificates import trusted
+from codeconvoy.workers.llm.providers.exchange import (
+    DONE,
+    ReplyReader,
+    documents,
+    error_in,
+    note_refusals,
+    with_usage,
+)
+from codeconvoy.workers.llm.providers.finish_reasons import stop_for
+from codeconvoy.workers.llm.providers.http_errors import (
+    connection_failure,
+    said_failure,
+    shape_of,
+    status_failure,
+    timeout_of,
+)
+from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.endpoints import reader_for
 from codeconvoy.workers.llm.proxy.request_body import added_fields, lowered_fields, with_fields
-from codeconvoy.workers.llm.servers import ServerAccess
 from codeconvoy.workers.redact import MARK, Redactor, spellings
 
 IDLE_SECONDS = 600.0

@@ -11,12 +11,12 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.agent_calls import CLOSE_SECONDS, AgentCalls
 from codeconvoy.workers.llm.proxy.models import Models
 from codeconvoy.workers.llm.proxy.waits import Report
-from codeconvoy.workers.llm.servers import ServerAccess
+from codeconvoy.workers.llm.safeguards.chain import Chain
 
 MAX_BODY_BYTES = 32 * 2**20
 """The APIs take no more."""

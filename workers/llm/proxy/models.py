@@ -4,12 +4,12 @@ from dataclasses import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.llm.chain import Chain
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.provider import Provider, server_of
+from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.conversation import COUNTS, CountedRequest
 from codeconvoy.workers.llm.proxy.forwarding import IDLE_SECONDS, ForwardingProvider
-from codeconvoy.workers.llm.servers import ServerAccess
+from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
 
 MAX_MODELS = 16

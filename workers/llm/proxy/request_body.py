@@ -5,8 +5,8 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.workers.llm.dialect import GEMINI_CONFIG, GEMINI_LIMIT
 from codeconvoy.workers.llm.provider import Call, Forwarded
+from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG, GEMINI_LIMIT
 
 LEAST_THINKING_TOKENS = 1_024
 """Anthropic's API refuses a lower `budget_tokens`."""

@@ -15,7 +15,7 @@ from tenacity import (
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
-from codeconvoy.workers.llm.rate_limit import LineTooLong
+from codeconvoy.workers.llm.safeguards.rate_limit import LineTooLong
 
 WAIT_SECONDS = 240.0
 """For which a request waits until a call can be made. After that its agent asks again."""

@@ -13,7 +13,7 @@ import msgspec
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.tasks import ImportWork, Task
-from codeconvoy.schemas.workspace import Base
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.lifetime import why_over, why_unfit
 from codeconvoy.workers.git.publish import branch_tip

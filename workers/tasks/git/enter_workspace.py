@@ -10,7 +10,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
 from codeconvoy.schemas.tasks import ImportWork, Task
-from codeconvoy.schemas.workspace import Base
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.publish import branch_tip, check_name_free, check_not_checked_out
 from codeconvoy.workers.git.source import Local, Source, locate

@@ -7,7 +7,7 @@ again finds what it has done before, and does the rest.
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
-from codeconvoy.schemas.job_state import JobState
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.projection.protocol import Jobs

@@ -5,12 +5,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Entry
-from codeconvoy.schemas.job_state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Carried, Proposed
 from codeconvoy.schemas.results import Imported, SkippedFile, WorkspaceChoice
 from codeconvoy.schemas.tasks import ImportWork, Task
-from codeconvoy.schemas.test_paths import test_path_for
-from codeconvoy.schemas.workspace import Base
+from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.contents import is_in_git
 from codeconvoy.workers.git.identity import read_identity

@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry
-from codeconvoy.schemas.job_state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Published

@@ -8,7 +8,7 @@ import pygit2
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job_state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.tasks import Task

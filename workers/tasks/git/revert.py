@@ -16,7 +16,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.job_state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task

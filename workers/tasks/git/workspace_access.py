@@ -13,7 +13,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode, Strategy
-from codeconvoy.schemas.job_state import GIT_ROLE
+from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import IN_GIT, MAX_PROPOSAL_BYTES, Edit, ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked

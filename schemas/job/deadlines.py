@@ -1,0 +1,140 @@
+"""Transitions of a job that waits: deadlines, delays of workers, merges that begin."""
+
+import msgspec
+
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.delay_causes import most_frequent
+from codeconvoy.schemas.job.ends import ask_to_close, give_up
+from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import MAX_REASON_CHARS, Dispatch, Propose, Step, queued
+from codeconvoy.schemas.job_facts import DeadlinePassed, JobStatus, MergeBegun, TaskDelayed, TaskDispatched
+from codeconvoy.schemas.proposals import Unmerged
+
+
+def current(step: Step, task_id: str, round_: int) -> TaskState | None:
+    """The task, if this round of it is open."""
+    state = step.tasks.get(task_id)
+    return state if state is not None and state.task.round == round_ and state.status.is_open else None
+
+
+def on_dispatched(step: Step, fact: TaskDispatched) -> None:
+    """Set the deadlines that are still to be set. A fact that was written again may be of an earlier wait."""
+    job = step.job
+    if fact.deadline <= job.passed:
+        return
+    if not fact.task_id:
+        if fact.round == 0 and job.deadline < 0:
+            step.change(deadline=fact.deadline)
+        elif fact.round == job.closes and job.close_deadline < 0:
+            step.change(close_deadline=fact.deadline)
+    for task_id, round_ in ((fact.task_id, fact.round), *((one.task_id, one.round) for one in fact.also)):
+        state = current(step, task_id, round_)
+        if state is not None and state.deadline < 0:
+            mark = job.answered.get(state.task.role, 0)
+            step.put_task(msgspec.structs.replace(state, deadline=fact.deadline, mark=mark))
+
+
+def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
+    """End a wait that was too long. The time is that of the clock which set the deadline: an earlier one is
+    of a deadline that has moved since."""
+    job = step.job
+    if not fact.task_id:
+        if fact.round == 0 and job.status is JobStatus.RUNNING and 0 <= job.deadline <= timestamp:
+            if _waits_for_people(step):
+                step.change(passed=max(job.passed, job.deadline), deadline=step.no_deadline_yet)
+                return
+            reason = f"not done after {step.spec.deadline_seconds} s{_delays(step)}"
+            give_up(step, JobStatus.TIMED_OUT, reason)
+        elif fact.round == job.closes and 0 <= job.close_deadline <= timestamp:
+            step.change(passed=max(job.passed, job.close_deadline))
+            ask_to_close(step)
+        return
+    state = current(step, fact.task_id, fact.round)
+    if state is None or not 0 <= state.deadline <= timestamp:
+        return
+    step.change(passed=max(job.passed, state.deadline))
+    if state.status is TaskStatus.MERGING:
+        _on_late_merge(step, state)
+        return
+    is_dispatched, role = state.status is TaskStatus.DISPATCHED, state.task.role
+    if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
+        if job.answered.get(role, 0) > state.mark:  # its queue moves: it may not have had its turn yet
+            step.put_task(msgspec.structs.replace(state, deadline=step.no_deadline_yet))
+            return
+        state = step.trouble(
+            state, f"no worker of role {role} has answered; is `convoy worker {role}` running?"
+        )
+    reason = state.reason if state.status is TaskStatus.VOIDED else _why_late(step, state)
+    late = step.move(state, Happening.LATE, reason=reason)
+    assert late is not None, "every wait has a deadline"
+    if late.status is TaskStatus.LAST_CALL:
+        step.commands.append(Dispatch(msgspec.structs.replace(queued(state), is_last_call=True)))
+    else:
+        step.void(late)
+
+
+def _waits_for_people(step: Step) -> bool:
+    """Whether nothing else is left to do. Their time is not the job's: it has a deadline of its own."""
+    waiting = [state for state in step.tasks.values() if state.status.is_open]
+    return bool(waiting) and all(state.strategy is Strategy.HUMAN for state in waiting)
+
+
+def _on_late_merge(step: Step, state: TaskState) -> None:
+    """Go on waiting for a merge: its author has done its part, and is not asked again for a long queue.
+
+    The merge is dispatched once more, in case it was lost. One that a worker could not make in all that time
+    is given up, for the next strategy.
+    """
+    begun, merge = state.merge, queued(state)
+    late = step.move(state, Happening.LATE, reminders=state.reminders + 1)
+    assert late is not None, "a merge is waited for until it is answered"
+    if begun is not None and state.is_delayed:
+        unmerged = Unmerged(merge=begun.merge, reason=_why_late(step, state)[:MAX_REASON_CHARS])
+        step.commands.append(Propose(state.task.task_id, state.task.round, unmerged))
+    else:
+        step.trouble(late, f"its merge waits for role {merge.role}; is `convoy worker {merge.role}` running?")
+        step.commands.append(Dispatch(merge))
+
+
+def _why_late(step: Step, state: TaskState) -> str:
+    spec = step.spec
+    if state.strategy is Strategy.HUMAN:
+        return f"no person resolved the conflict within {spec.human.deadline_seconds} s"
+    last = state.troubles[-1]
+    often = f", in {last.rounds} rounds" if last.rounds > 1 else ""
+    return f"not done within {spec.round_seconds} s{often}: {last.reason}"
+
+
+def _delays(step: Step) -> str:
+    """The most frequent trouble of the open tasks, to follow on why the job ends; empty if there is none."""
+    waiting = [state for state in step.tasks.values() if state.status.is_open]
+    last = (f"{state.task.role}: {state.troubles[-1].reason}" for state in waiting if state.troubles)
+    reason, count = most_frequent(last)
+    return f"; {count} of {len(waiting)} open tasks were delayed: {reason}" if count else ""
+
+
+def on_delayed(step: Step, fact: TaskDelayed) -> None:
+    """Remember why a round is delayed. A merge has had its turn then: its time begins."""
+    state = current(step, fact.task_id, fact.round)
+    if state is None:
+        return
+    state, begun = step.trouble(state, fact.reason), state.merge
+    is_merge = state.status is TaskStatus.MERGING and begun is not None and begun.merge.number == fact.merge
+    if is_merge and not state.is_delayed:
+        deadline = step.no_deadline_yet
+        step.put_task(msgspec.structs.replace(state, is_delayed=True, reminders=0, deadline=deadline))
+
+
+def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
+    """Wait for the merge of a task's proposal. Of a closed job nothing is merged."""
+    state = current(step, fact.task_id, fact.round)
+    if state is None or step.job.is_closed:
+        return
+    if state.merge is not None and fact.merge.number <= state.merge.merge.number:
+        return
+    proposed_at = state.proposed_at if state.merge is not None else timestamp
+    begun = step.move(
+        state, Happening.CONFLICT, merge=fact, is_delayed=False, reminders=0, proposed_at=proposed_at
+    )
+    if begun is not None and state.merge is None:
+        step.count(conflicts=1)

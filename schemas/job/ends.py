@@ -1,0 +1,168 @@
+"""The end of a job. Every job ends, with a status and a reason.
+
+When all its units have ended, a job is closed: nothing of it lands any more. If a file has changed since its
+review or tests, these are repeated first, a bounded number of times. Then its check runs, the workspace is
+published, and the job finishes. If it is cancelled or out of time, its open rounds are voided, and what has
+landed by then is published. If its budget is used up, nothing more is dispatched; the tasks in flight, which
+are paid for, end first.
+
+    status            when
+    succeeded         every unit is done, and the check (if any) passed
+    partial           some units failed, others are done or left changes; or files changed faster than they
+                      could be reviewed and tested
+    failed            no unit is done, or the check failed, or the job could not begin
+    cancelled, timed_out, budget_exhausted   as they say
+"""
+
+from collections.abc import Sequence
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.job.delay_causes import most_frequent
+from codeconvoy.schemas.job.stages import judge_again, judgements
+from codeconvoy.schemas.job.state import (
+    GIT_ROLE,
+    NEVER,
+    RUNNER_ROLE,
+    Happening,
+    Stage,
+    TaskState,
+    TaskStatus,
+    Unit,
+)
+from codeconvoy.schemas.job.step import MAX_END_CHARS, MAX_REASON_CHARS, Propose, Say, Step
+from codeconvoy.schemas.job.written_tests import kept_tests
+from codeconvoy.schemas.job_facts import CloseAnswered, JobFinished, JobStatus
+from codeconvoy.schemas.proposals import Close
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import CheckWork, PublishWork, RevertWork
+
+
+def end_if_over(step: Step) -> None:
+    """Take the next step towards the end, if nothing is open."""
+    job = step.job
+    if step.open_tasks or (job.ends_as is None and step.open_units):
+        return
+    if not job.is_closed:
+        if job.close_deadline == NEVER:
+            step.change(status=JobStatus.ENDING, closes=job.closes + 1, close_deadline=step.no_deadline_yet)
+            ask_to_close(step)
+    elif job.ends_as is None and step.spec.check and not _has_begun(step, "check"):
+        work = CheckWork(command=step.spec.check, prepare=step.spec.prepare)
+        step.send(_task_id(step, "check"), RUNNER_ROLE, "", work)
+    else:
+        if job.ends_as is None:
+            step.ends(*_outcome(step))
+        if job.imported is not None and not _has_begun(step, "publish"):
+            step.send(_task_id(step, "publish"), GIT_ROLE, "", PublishWork())
+        else:
+            _finish(step)
+
+
+def _task_id(step: Step, kind: str) -> str:
+    return ids.task_id(step.job.job_id, kind, "", "")
+
+
+def _has_begun(step: Step, kind: str) -> bool:
+    return _task_id(step, kind) in step.tasks
+
+
+def give_up(step: Step, status: JobStatus, reason: str) -> None:
+    """End the job now: void what is open, and wait for the answers."""
+    step.ends(status, reason)
+    if step.job.status is JobStatus.RUNNING:
+        step.change(status=JobStatus.ENDING)
+    _void(step, reason, [s for s in step.tasks.values() if not isinstance(s.task.work, PublishWork)])
+
+
+def end_by_budget(step: Step, reason: str) -> None:
+    """End the job once its tasks in flight have ended. No person is waited for."""
+    step.ends(JobStatus.BUDGET_EXHAUSTED, reason)
+    _void(step, reason, [state for state in step.tasks.values() if state.status is TaskStatus.HUMAN])
+
+
+def _void(step: Step, reason: str, states: Sequence[TaskState]) -> None:
+    for state in states:
+        voided = step.move(state, Happening.GIVE_UP, reason=reason)
+        if voided is not None:
+            step.void(voided)
+
+
+# Closing ------------------------------------------------------------------------------------------
+
+
+def ask_to_close(step: Step) -> None:
+    """Ask for the end of all that the job may land, unless a file has changed since it was judged."""
+    job = step.job
+    units = () if job.ends_as is not None else step.units.values()
+    judged = tuple(one for unit in units for one in judgements(unit))
+    close = Close(number=job.closes, judged=judged, tasks=tuple(step.tasks.frozen()))
+    step.change(close_deadline=step.no_deadline_yet)
+    step.commands.append(Propose("", 0, close))
+
+
+def on_close_answered(step: Step, fact: CloseAnswered) -> None:
+    """Go on to the end, or have what has changed since judged again."""
+    job, answer = step.job, fact.answer
+    if fact.number != job.closes or job.close_deadline == NEVER:
+        return
+    step.change(close_deadline=NEVER, change=max(job.change, answer.change))
+    if answer.kind is AnswerKind.CLOSED:
+        step.change(is_closed=True)
+    elif job.ends_as is None and job.closes <= step.spec.max_rounds:
+        step.change(status=JobStatus.RUNNING)
+        judge_again(step, frozenset(answer.stale))
+    else:
+        step.ends(JobStatus.PARTIAL, answer.reason)
+
+
+# The outcome --------------------------------------------------------------------------------------
+
+
+def _outcome(step: Step) -> tuple[JobStatus, str]:
+    """The status of a job whose units have all ended, and its reason: what was done, and the most frequent
+    cause of what was not."""
+    units = list(step.units.values())
+    failed = [unit for unit in units if unit.stage is Stage.FAILED]
+    done = len(units) - len(failed)
+    what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
+    parts = [f"{done} of {len(units)} {what} done"]
+    if failed:
+        cause, count = most_frequent(unit.reason for unit in failed)
+        first = next(unit.path or unit.unit_id for unit in failed if unit.reason == cause)
+        others = f" and {count - 1} more" if count > 1 else ""
+        parts.append(f"{first}{others}: {cause}"[:MAX_REASON_CHARS])
+    tests = kept_tests(unit for unit in units if not unit.is_test)
+    if tests.missing:
+        parts.append(f"tests: {tests}"[:MAX_REASON_CHARS])
+    if not failed:
+        return JobStatus.SUCCEEDED, "; ".join(parts)
+    some = done > 0 or any(_left_changes(step, unit) for unit in failed)
+    return (JobStatus.PARTIAL if some else JobStatus.FAILED), "; ".join(parts)
+
+
+def _left_changes(step: Step, unit: Unit) -> bool:
+    """Whether a failed unit has changed files, and not taken all of that back."""
+    states = [step.tasks[task_id] for task_id in (*unit.authors, *unit.tasks)]
+    for state in states:
+        if state.status is TaskStatus.DONE and isinstance(state.task.work, RevertWork):
+            return isinstance(state.result, Worked) and bool(state.result.stayed)
+    return any(state.changed for state in states)
+
+
+def _finish(step: Step) -> None:
+    """End the job: its work is on its branch, or could not be put there."""
+    job = step.job
+    assert job.ends_as is not None, "finished once the end is decided"
+    published, status, reason = job.published, job.ends_as, job.reason
+    if published is None and job.imported is not None:
+        why = step.tasks[_task_id(step, "publish")].reason
+        status, reason = JobStatus.FAILED, f"{reason}; not published: {why}"[: 2 * MAX_END_CHARS]
+    finished = JobFinished(
+        status=status,
+        reason=reason,
+        branch=published.branch[:MAX_END_CHARS] if published else "",
+        commit=published.commit[:MAX_END_CHARS] if published else "",
+    )
+    step.change(status=status, ends_as=status, reason=reason)
+    step.commands.append(Say(finished))

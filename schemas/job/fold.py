@@ -1,0 +1,350 @@
+"""Decides how a job goes on, from the facts on its log.
+
+`fold(job, fact) -> (job, commands)` is pure and total: a fact that comes late or twice is ignored. The
+orchestrator carries out the commands; readers of the log fold the same facts and drop them.
+
+A round of a task ends only by its answer from `proposals`. If its deadline passes:
+
+1. The task is dispatched once more, for a result that is stored already.
+2. Its round is voided, again and again until that is answered.
+3. The next round begins, or the task fails.
+
+So no task lands twice, or after its job has ended. A deadline that passes is a fact itself, so that every
+reader of the log decides the same.
+"""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from codeconvoy.schemas import budget
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
+from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_close_answered
+from codeconvoy.schemas.job.parallel import limit_agents
+from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight, on_submitted
+from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.replies import on_submission, refuse, reply
+from codeconvoy.schemas.job.restore import on_restored
+from codeconvoy.schemas.job.stages import advance
+from codeconvoy.schemas.job.state import Happening, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Command, Step, more, strategies_for
+from codeconvoy.schemas.job_facts import (
+    CallBegun,
+    CallEnded,
+    CancelRequested,
+    CloseAnswered,
+    DeadlinePassed,
+    FactPayload,
+    JobFact,
+    JobFinished,
+    JobRestored,
+    JobStatus,
+    JobSubmitted,
+    MergeBegun,
+    RoundAnswered,
+    TaskDelayed,
+    TaskDispatched,
+    TaskRestored,
+)
+from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
+from codeconvoy.schemas.tasks import (
+    CheckWork,
+    EarlierProposal,
+    EditWork,
+    ImportWork,
+    PlanWork,
+    PublishWork,
+    RevertWork,
+    ReviewWork,
+    RunWork,
+    Task,
+    TestWork,
+    Work,
+)
+
+_RESULTS: Mapping[type[Work], type[Result]] = {
+    EditWork: Worked,
+    TestWork: Worked,
+    RevertWork: Worked,
+    ReviewWork: Reviewed,
+    PlanWork: Planned,
+    ImportWork: Imported,
+    RunWork: Tested,
+    CheckWork: Checked,
+    PublishWork: Published,
+}
+"""What each kind of work comes to."""
+
+
+def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
+    """The job after one more fact, and what is to be done about it."""
+    step, payload = Step(job), fact.payload
+    # Facts that come after the end count, but the time of the end stays.
+    updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
+    if isinstance(payload, CallBegun | CallEnded):
+        if job.spec is not None:
+            _on_call(step, payload, fact.timestamp)
+    elif isinstance(payload, JobSubmitted):
+        on_submission(step, payload)
+        if job.spec is None and not job.ended:
+            on_submitted(step, payload, fact.timestamp)
+    elif isinstance(payload, JobRestored | TaskRestored):
+        on_restored(step, payload)
+    elif job.ended:
+        pass
+    elif isinstance(payload, JobFinished):
+        if payload.status.ended:
+            submitted_at = job.submitted_at or fact.timestamp
+            step.change(status=payload.status, reason=payload.reason, submitted_at=submitted_at)
+    elif job.spec is not None:
+        _on_fact(step, payload, fact.timestamp)
+        limit_agents(step)
+        end_if_over(step)
+    reply(step)
+    return step.finish(facts=job.facts + 1, updated_at=updated_at)
+
+
+def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
+    match payload:
+        case TaskDispatched():
+            on_dispatched(step, payload)
+        case MergeBegun():
+            on_merge_begun(step, payload, timestamp)
+        case RoundAnswered():
+            _on_answered(step, payload)
+        case DeadlinePassed():
+            on_deadline(step, payload, timestamp)
+        case TaskDelayed():
+            on_delayed(step, payload)
+        case CloseAnswered():
+            on_close_answered(step, payload)
+        case CancelRequested(requested_by=who, reason=why):
+            step.change(is_cancel_requested=True)
+            give_up(step, JobStatus.CANCELLED, f"cancelled by {who}" + (f": {why}" if why else ""))
+
+
+def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:
+    """Count what a model call costs, also if that is known only after the job's end."""
+    ledger = step.job.ledger
+    if isinstance(fact, CallBegun):
+        step.change(ledger=budget.began(ledger, fact.call_id, fact.worst, timestamp))
+    else:
+        step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent, fact.assumed))
+
+
+# Answers ------------------------------------------------------------------------------------------
+
+
+def _on_answered(step: Step, fact: RoundAnswered) -> None:
+    """End a round."""
+    state, answer = current(step, fact.task_id, fact.round), fact.answer
+    if state is None:
+        return
+    job, has_landed = step.job, answer.kind is AnswerKind.LANDED
+    _count_proposal(step, state, fact)
+    step.change(change=max(job.change, answer.change))
+    if state.strategy is Strategy.HUMAN and job.status is JobStatus.RUNNING:
+        step.change(deadline=step.no_deadline_yet)  # there is time again for what is still to be done
+    if has_landed or state.status is not TaskStatus.VOIDED:  # else no worker has answered
+        step.change(answered=more(job.answered, state.task.role))
+    for tried in answer.tried or (state.merge.tried if state.merge else ()):
+        _count_strategy(step, tried.strategy, is_resolved=False)
+    if fact.proposal >= 0 and (fact.changed or not has_landed):
+        former = EarlierProposal(proposal=fact.proposal, has_landed=has_landed)
+        state = msgspec.structs.replace(state, former=former)
+    if has_landed:
+        _on_landed(step, state, fact)
+    else:
+        _on_not_landed(step, state, answer)
+
+
+def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
+    """Count what became of a round, if it was to edit files."""
+    outcome = str(fact.answer.kind)
+    if fact.merged_by is not None:
+        outcome = "merged"
+    elif fact.answer.kind is AnswerKind.LANDED and not fact.changed:
+        outcome = "unchanged"
+    tally = step.tally
+    is_edit = bool(fact.changed) or _RESULTS[type(state.task.work)] is Worked
+    step.tally = msgspec.structs.replace(
+        tally,
+        proposals=more(tally.proposals, outcome) if is_edit else tally.proposals,
+        stale_reads=tally.stale_reads + len(fact.answer.stale),
+    )
+
+
+def _count_strategy(step: Step, strategy: Strategy, *, is_resolved: bool) -> None:
+    tally = step.tally
+    if is_resolved:
+        step.tally = msgspec.structs.replace(tally, resolved=more(tally.resolved, strategy))
+    else:
+        step.tally = msgspec.structs.replace(tally, unresolved=more(tally.unresolved, strategy))
+
+
+def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
+    """A task has come to a result."""
+    work, result, changed = state.task.work, fact.result, fact.changed
+    if result is None and _RESULTS[type(work)] is Worked:
+        # The first answer was lost: its own file, at least, is to be judged.
+        result, changed = Worked(), tuple(filter(None, [subject(state.task)]))
+    if changed:
+        is_first_test = isinstance(work, TestWork) and not state.changed
+        step.count(changes=1, tests_written=is_first_test)
+        state = msgspec.structs.replace(state, changed=tuple(dict.fromkeys(state.changed + changed)))
+    for strategy in (state.strategy, fact.merged_by):
+        if strategy is not None:
+            _count_strategy(step, strategy, is_resolved=True)
+    if result is None and fact.answer.reason:
+        _fail(step, state, fact.answer.reason)
+    elif result is None:
+        _try_again(step, state, "its result was lost")
+    elif not isinstance(result, _RESULTS[type(work)]):
+        asked, got = type(work).__name__, type(result).__name__
+        _fail(step, state, f"role {state.task.role} was asked for {asked} and answered {got}")
+    else:
+        done = step.move(
+            state,
+            Happening.LANDED,
+            result=result,
+            change=fact.answer.change,
+            merge=None,
+            strategy=None,
+            reason="",
+            troubles=(),
+        )
+        assert done is not None, "an open task can end"
+        _go_on(step, done, result)
+
+
+def _go_on(step: Step, state: TaskState, result: Result) -> None:
+    """Do what follows from a result."""
+    match result:
+        case Imported():
+            step.change(since=step.job.since or state.change)
+            on_imported(step, result)
+        case Planned():
+            on_planned(step, result)
+        case Checked() if is_preflight(state.task.work):
+            on_preflight(step, result)
+        case Checked(executed=False, detail=detail):
+            step.ends(JobStatus.FAILED, f"the check was not run: {detail}")
+        case Checked(passed=False, exit_code=exit_code, detail=detail):
+            # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
+            excerpt = last_lines(detail, 500) if step.job.has_preflight else detail[-500:]
+            output = f": {excerpt}" if detail.strip() else ", without output"
+            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}{output}")
+        case Published():
+            step.change(published=result)
+        case Reviewed(approved=approved):
+            step.count(approvals=approved, rejections=not approved)
+        case Tested(outcome=outcome):
+            step.count(tests_run=outcome != "not_executed")
+        case _:
+            pass
+    advance(step, state.unit)
+
+
+def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
+    """A round came to nothing: the next one begins, a person is asked, or the task fails."""
+    if answer.refusal is not None and step.job.imported is None:
+        field = field_of(step.spec, answer.refusal.field)
+        refuse(step, msgspec.structs.replace(answer.refusal, field=field))
+    if (refusal := answer.refusal) is not None and refusal.field == "push":
+        # The answer's own reason is cut, and the remote's last lines often name the rule.
+        answer = msgspec.structs.replace(answer, reason=f"{refusal.reason}. {refusal.remedy}")
+    if answer.is_over_budget:
+        end_by_budget(step, answer.reason)
+    is_conflict = answer.kind is AnswerKind.SENT_BACK and not answer.stale
+    if is_conflict and state.merge is None:
+        step.count(conflicts=1)
+    if is_conflict and state.strategy is not None:
+        _count_strategy(step, state.strategy, is_resolved=False)
+    if answer.kind is AnswerKind.VOID and state.status is not TaskStatus.VOIDED:
+        state = step.trouble(state, answer.reason)
+    is_edit = isinstance(state.task.work, EditWork | TestWork)
+    if step.job.ends_as is not None or not is_edit:
+        _try_again(step, state, answer.reason, answer)
+    elif state.strategy is Strategy.HUMAN:
+        _on_person_answered(step, state, answer)
+    elif state.strategy is Strategy.LAST_WRITER_WINS:
+        _fail(step, state, answer.reason)
+    elif answer.kind is AnswerKind.SENT_BACK:
+        _on_sent_back(step, state, answer)
+    else:
+        _try_again(step, state, answer.reason, answer)
+
+
+def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
+    """Have a proposal done again on the files as they are now or, without a round left, by a person."""
+    of_file = strategies_for(step.spec.overrides, subject(state.task)) or step.spec.strategies
+    listed = of_file if answer.stale else answer.strategies
+    tried = "".join(f"\n{one.strategy}: {one.reason}" for one in answer.tried)
+    if answer.stale and step.can_retry(state):
+        step.send_again(state, answer.reason)
+    elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):
+        # Others have landed while it was done again: that is no failure of its author.
+        overtaken = state.overtaken + (state.strategy is Strategy.REWORK)
+        state = msgspec.structs.replace(state, after_rework=listed[1:], overtaken=overtaken)
+        step.send_again(state, answer.reason + tried, Strategy.REWORK)
+    elif Strategy.HUMAN in listed:
+        step.ask_person(state, answer.reason + tried)
+    else:
+        _fail(step, state, answer.reason + tried)
+
+
+def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:
+    """Ask the person again whose proposal did not fit. If nobody came in time, the default decides."""
+    is_late = state.status is TaskStatus.VOIDED
+    if answer.kind is not AnswerKind.VOID:
+        step.ask_person(state, answer.reason)
+    elif is_late and step.spec.human.default is Strategy.LAST_WRITER_WINS and state.former is not None:
+        step.send_again(state, answer.reason, Strategy.LAST_WRITER_WINS)
+    else:
+        _fail(step, state, answer.reason)
+
+
+def _try_again(step: Step, state: TaskState, reason: str, answer: Answer | None = None) -> None:
+    """Begin the next round of a task, if that may help and there is one left."""
+    is_judgement = isinstance(state.task.work, ReviewWork | RunWork)
+    if answer is not None and answer.kind is AnswerKind.SENT_BACK and is_judgement:
+        step.count(stale=1)
+        state = msgspec.structs.replace(state, overtaken=state.overtaken + 1)
+    if (answer is None or _may_help(state, answer)) and step.can_retry(state):
+        step.send_again(state, reason)
+        return
+    if state.strategy is Strategy.REWORK:
+        _count_strategy(step, Strategy.REWORK, is_resolved=False)
+        if step.job.ends_as is None and Strategy.HUMAN in state.after_rework:
+            step.ask_person(state, reason)
+            return
+    rounds = state.troubles[-1].rounds if state.troubles and state.troubles[-1].reason == reason else 1
+    _fail(step, state, f"in {rounds} rounds: {reason}" if rounds > 1 else reason)
+
+
+def _may_help(state: TaskState, answer: Answer) -> bool:
+    """Whether another round may come to more."""
+    match answer.kind:
+        case AnswerKind.VOID:
+            return answer.is_retryable
+        case AnswerKind.REFUSED:  # an author can correct it, unless it lost to other changes
+            return isinstance(state.task.work, EditWork | TestWork) and not answer.tried
+        case _:
+            return True
+
+
+def subject(task: Task) -> str:
+    """The file that a task is to change; empty if its agent finds the files."""
+    return task.work.test_path if isinstance(task.work, TestWork) else task.path
+
+
+def _fail(step: Step, state: TaskState, reason: str) -> None:
+    """A task comes to nothing."""
+    has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
+    step.move(state, Happening.CANCEL if has_given_up else Happening.FAIL, reason=reason)
+    if isinstance(state.task.work, ImportWork | PlanWork | CheckWork):
+        step.ends(JobStatus.FAILED, reason)
+    advance(step, state.unit)

@@ -1,0 +1,171 @@
+"""The beginning of a job: submitted → import → [preflight] → [plan → import what the plan adds] → units."""
+
+import re
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.preflight import start_preflight
+from codeconvoy.schemas.job.replies import refuse
+from codeconvoy.schemas.job.stages import start_units
+from codeconvoy.schemas.job.state import GIT_ROLE
+from codeconvoy.schemas.job.step import Step, selects
+from codeconvoy.schemas.job.test_paths import test_path_for
+from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
+from codeconvoy.schemas.results import Checked, Imported, Planned
+from codeconvoy.schemas.tasks import ImportWork, PlanWork
+from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
+
+_PATHS = re.compile(r"paths\[(\d+)\]\Z")
+
+
+def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
+    """Begin the job: its repository is read."""
+    spec = complete(fact.spec)
+    step.change(
+        spec=spec, submitted_at=timestamp, has_preflight=fact.has_preflight, deadline=step.no_deadline_yet
+    )
+    _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
+
+
+def globs_of(spec: JobSpec) -> tuple[str, ...]:
+    """The globs of a job's files. Without any, a planner chooses from all files."""
+    return spec.files or (("*",) if spec.planner else ())
+
+
+def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
+    """All paths that tasks name, sorted."""
+    return tuple(sorted({path for task in tasks for path in (task.path, *task.also, *task.reads) if path}))
+
+
+def field_of(spec: JobSpec, field: str) -> str:
+    """The job's own name for a field of its import, in which all paths that tasks name are `paths`."""
+    found = _PATHS.match(field)
+    if found is None:
+        return field
+    path = named_paths(spec.tasks)[int(found[1])]
+    for i, task in enumerate(spec.tasks):
+        if path == task.path:
+            return f"tasks[{i}].path"
+        for name, paths in (("also", task.also), ("reads", task.reads)):
+            if path in paths:
+                return f"tasks[{i}].{name}[{paths.index(path)}]"
+    raise AssertionError(f"no task names {path!r}")
+
+
+def _import(
+    step: Step, files: tuple[str, ...], paths: tuple[str, ...], *, chooses_workspace: bool = False
+) -> None:
+    spec = step.spec
+    tests = bool(spec.pipeline.test) or any(task.kind is TaskKind.TEST for task in spec.tasks)
+    work = ImportWork(
+        repository=spec.repository,
+        ref=spec.ref,
+        branch=spec.branch,
+        check=spec.check,
+        files=files,
+        exclude=spec.exclude,
+        paths=paths,
+        test_directory=spec.test_directory if tests else "",
+        chooses_workspace=chooses_workspace,
+        prepare=spec.prepare if chooses_workspace else None,
+    )
+    ordinal = int(step.job.imported is not None)
+    step.send(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), GIT_ROLE, "", work)
+
+
+def on_imported(step: Step, result: Imported) -> None:
+    """Plan, or begin."""
+    if (choice := result.choice) is not None:
+        # The import was answered in the workspace that the job leaves: its change numbers don't count.
+        spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
+        step.change(spec=spec, since=choice.change, change=choice.change)
+    if (before := step.job.imported) is not None:
+        result = msgspec.structs.replace(
+            before,
+            files=before.files + result.files,
+            absent=before.absent + result.absent,
+            skipped=before.skipped + result.skipped,
+        )
+    step.change(imported=result)
+    if step.spec.retry.since >= 0:
+        step.change(since=step.spec.retry.since)
+    _plan_or_begin(step)
+
+
+def on_preflight(step: Step, result: Checked) -> None:
+    """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
+    if not result.executed:
+        step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
+    _plan_or_begin(step)
+
+
+def _plan_or_begin(step: Step) -> None:
+    result = step.job.imported
+    assert result is not None, "the repository has been read"
+    if step.job.ends_as is not None:
+        return
+    if step.spec.planner and step.job.planned is None:
+        if start_preflight(step):
+            return
+        roles = tuple(dict.fromkeys(step.spec.pipeline.generate))
+        task_id = ids.task_id(step.job.job_id, "plan", step.spec.planner, "")
+        step.send(task_id, step.spec.planner, "", PlanWork(files=result.files, roles=roles))
+    else:
+        _begin(step, result)
+
+
+def on_planned(step: Step, result: Planned) -> None:
+    """Import what the plan names besides the job's files, then begin."""
+    imported = step.job.imported
+    assert imported is not None, "planned after the import"
+    step.change(planned=result)
+    if step.job.ends_as is not None:
+        return
+    known = {*imported.files, *imported.absent}
+    if unknown := tuple(path for path in named_paths(result.tasks) if path not in known):
+        _import(step, (), unknown)
+    else:
+        _begin(step, imported)
+
+
+def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = None) -> tuple[TaskSpec, ...]:
+    """The tasks of the first stage: the planner's, or the listed ones and one for each role and file."""
+    if planned is not None:
+        return planned.tasks
+    tests = (
+        {test_path_for(path, spec.test_directory) for path in imported.files} if spec.pipeline.test else ()
+    )
+    apart = {*tests, *(task.path for task in spec.tasks if task.kind is TaskKind.EDIT)}
+    named = frozenset(named_paths(spec.tasks))  # these are imported whether a glob matches them or not
+    matched = [
+        path
+        for path in (imported.files if spec.files else ())
+        if path not in apart and (path not in named or selects(spec.files, spec.exclude, path))
+    ]
+    return spec.tasks + tuple(
+        TaskSpec(role=role, path=path) for path in matched for role in spec.pipeline.generate
+    )
+
+
+def _begin(step: Step, imported: Imported) -> None:
+    specs = planned_tasks(step.spec, imported, step.job.planned)
+    if (bad := unplannable(specs)) is None:
+        if not start_preflight(step):
+            start_units(step, specs, frozenset(imported.files))
+        return
+    refuse(step, Refusal.of(bad))
+    step.ends(JobStatus.FAILED, bad.reason)
+
+
+def unplannable(tasks: tuple[TaskSpec, ...]) -> BadInput | None:
+    """What is wrong with the tasks of a first stage, if anything is."""
+    if not tasks:
+        return BadInput("files", "nothing to do: no file and no task was found", "Choose other files")
+    if len(tasks) > MAX_TASKS_PER_JOB:
+        reason = f"{len(tasks)} tasks (files × roles) are more than {MAX_TASKS_PER_JOB}"
+        return BadInput("files", reason, "Narrow the globs, or make several jobs of it")
+    return None

@@ -1,0 +1,32 @@
+"""The preflight of a job: `prepare` and the check are tried before any agent is paid."""
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, Work
+
+
+def start_preflight(step: Step) -> bool:
+    """Dispatch the preflight if it is due. Return whether the job has to wait for it."""
+    spec, task_id = step.spec, _task_id(step.job)
+    if not step.job.has_preflight or not (spec.prepare or spec.check) or task_id in step.tasks:
+        return False
+    work = CheckWork(command=spec.check, prepare=spec.prepare, is_preflight=True)
+    step.send(task_id, RUNNER_ROLE, "", work)
+    return True
+
+
+def is_preflight(work: Work) -> bool:
+    """Return whether this work is a job's preflight."""
+    return isinstance(work, CheckWork) and work.is_preflight
+
+
+def preflight_of(job: JobState) -> Checked | None:
+    """Return the result of a job's preflight, if it has one."""
+    state = job.tasks.get(_task_id(job))
+    return state.result if state is not None and isinstance(state.result, Checked) else None
+
+
+def _task_id(job: JobState) -> str:
+    return ids.task_id(job.job_id, "preflight", RUNNER_ROLE, "")

@@ -1,0 +1,91 @@
+"""Answers the submissions of a job.
+
+A submission has one answer, given once the repository has been read: by then it is known whether the job can
+begin. A submission that comes again under the same key names the same job and is answered likewise.
+"""
+
+import msgspec
+
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.step import AnswerSubmission, Step
+from codeconvoy.schemas.job_facts import JobSubmitted, Submission
+from codeconvoy.schemas.job_spec import JobSpec, complete
+from codeconvoy.schemas.tasks import ImportWork
+
+MAX_WAITING = 100
+"""Submissions of one job that wait for their answer."""
+_NEW_KEY = "Use another key for another job"
+
+
+def on_submission(step: Step, fact: JobSubmitted) -> None:
+    """Note that a submission waits for its answer, or answer it at once if it can't be this job's."""
+    job, submission = step.job, fact.submission
+    if job.spec is None and not job.ended:
+        step.change(submission=submission, waiting=(submission,))
+    elif (refusal := _refusal_of_another(job, fact)) is not None:
+        step.commands.append(AnswerSubmission(submission, refusal))
+    elif submission not in job.waiting:
+        step.change(waiting=(*job.waiting, submission))
+
+
+def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
+    """Why the submission is not the one that made the job, nor a repetition of it."""
+    if fact.submission == job.submission:
+        return None
+    if job.spec is not None and complete(fact.spec) != _as_submitted(job, job.spec):
+        reason = f"it was used for job {job.job_id}, with another content"
+        return Refusal(field="key", reason=reason, remedy=_NEW_KEY)
+    if (refusal := _refusal_for(job, fact.submission)) is not None:
+        return refusal
+    if len(job.waiting) >= MAX_WAITING:
+        reason = f"{MAX_WAITING} submissions under it wait for their answer"
+        return Refusal(field="key", reason=reason, remedy="Wait for the answer to one of them")
+    return None
+
+
+def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:
+    """A job's spec as it was before its workspace was chosen."""
+    for task in (state.task for state in job.tasks.values()):
+        if isinstance(task.work, ImportWork) and task.work.chooses_workspace:
+            return msgspec.structs.replace(spec, workspace=task.workspace, ref=task.work.ref)
+    return spec
+
+
+def _refusal_for(job: JobState, submission: Submission) -> Refusal | None:
+    """Why the job of a submission could not begin: in the same words whenever it is answered."""
+    refusal = refusal_of(job)
+    if refusal is None or submission == job.submission:
+        return refusal
+    return Refusal(
+        field="key",
+        reason=f"its job was refused before: {refusal.field}: {refusal.reason}",
+        remedy=f"{refusal.remedy}. Then submit it under another key",
+    )
+
+
+def reply(step: Step) -> None:
+    """Answer what waits, once it is known whether the job can begin."""
+    job = step.job
+    refusal = refusal_of(job)
+    if job.waiting and (refusal is not None or job.imported is not None):
+        step.commands += [
+            AnswerSubmission(submission, _refusal_for(job, submission)) for submission in job.waiting
+        ]
+        # The answer stays, also if the repository is read after all.
+        step.change(waiting=(), refusal=refusal)
+
+
+def refuse(step: Step, refusal: Refusal) -> None:
+    """Note what is wrong with a job that has not begun."""
+    if step.job.refusal is None and step.job.planned is None:
+        step.change(refusal=refusal)
+
+
+def refusal_of(job: JobState) -> Refusal | None:
+    """Why a job could not begin; None if it has begun, or may do so yet."""
+    if job.refusal is not None:
+        return job.refusal
+    if job.imported is not None or not (job.ended or job.ends_as is not None):
+        return None
+    return Refusal(field="job", reason=job.reason, remedy="Submit it again under another key")

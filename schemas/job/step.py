@@ -1,0 +1,311 @@
+"""One call of the job fold: the job as it is by now, and the commands that come out of it."""
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import msgspec
+from pathspec import GitIgnoreSpec
+
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.delay_causes import noted
+from codeconvoy.schemas.job.state import (
+    MERGE_ROLE,
+    NEVER,
+    TRANSITIONS,
+    Happening,
+    JobState,
+    TaskState,
+    TaskStatus,
+    Unit,
+    is_current,
+    merge_role,
+)
+from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
+from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
+from codeconvoy.schemas.persistent_map import Draft
+from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
+from codeconvoy.schemas.tasks import EditWork, MergeWork, PublishWork, RevertWork, Task, TestWork, Work
+
+MAX_FEEDBACK = 5
+MAX_FEEDBACK_CHARS = 20_000
+"""So many reasons, and so much of each, travel with a task: it must fit into a record."""
+MAX_REASON_CHARS = 2_000
+MAX_END_CHARS = 10_000
+"""Of the reason that a job ends with: it goes into the job's last fact."""
+MAX_OVERTAKEN = 8
+"""Rounds of a review, test run or rework that don't count, since its file changed meanwhile."""
+MORE_ROUNDS = 3
+"""For work without which a job can't end well: taking changes back, and publishing."""
+
+
+class Dispatch(NamedTuple):
+    """Put a task on its role's queue."""
+
+    task: Task
+
+
+class Propose(NamedTuple):
+    """Append a record to `proposals`: about a round of a task or, with neither, about the job."""
+
+    task_id: str
+    round: int
+    payload: Void | Unmerged | Close
+
+
+class Say(NamedTuple):
+    """Append a fact to the job's own log."""
+
+    payload: FactPayload
+
+
+class AnswerSubmission(NamedTuple):
+    """Answer a submission: with the job's id, or why there is no such job."""
+
+    submission: Submission
+    refusal: Refusal | None
+
+
+Command = Dispatch | Propose | Say | AnswerSubmission
+
+
+class Step:
+    """A job while a fact is folded. Never seen outside of that call."""
+
+    def __init__(self, job: JobState) -> None:
+        self.job = job
+        """Plain fields are changed here; what follows is put into it in the end."""
+        self.commands: list[Command] = []
+        self.tasks, self.units = Draft(job.tasks), Draft(job.units)
+        self.deadlines, self.tally = job.deadlines, job.tally
+        self.open_tasks, self.open_units = job.open_tasks, job.open_units
+
+    def finish(self, **fields: Any) -> tuple[JobState, tuple[Command, ...]]:
+        """The folded job, with these fields too, and the commands."""
+        while (first := self.deadlines.first) is not None and not is_current(self.tasks[first[1]], first[0]):
+            self.deadlines = self.deadlines.without_first()
+        job = msgspec.structs.replace(
+            self.job,
+            tasks=self.tasks.frozen(),
+            units=self.units.frozen(),
+            deadlines=self.deadlines,
+            open_tasks=self.open_tasks,
+            open_units=self.open_units,
+            tally=self.tally,
+            **fields,
+        )
+        return job, tuple(self.commands)
+
+    @property
+    def spec(self) -> JobSpec:
+        """What was asked for."""
+        assert self.job.spec is not None, "a job without a spec is not folded"
+        return self.job.spec
+
+    def change(self, **fields: Any) -> None:
+        """Replace plain fields of the job."""
+        self.job = msgspec.structs.replace(self.job, **fields)
+
+    def count(self, **more: int) -> None:
+        """Add to the tally."""
+        new = {name: getattr(self.tally, name) + number for name, number in more.items()}
+        self.tally = msgspec.structs.replace(self.tally, **new)
+
+    @property
+    def no_deadline_yet(self) -> int:
+        """In place of a deadline until a fact sets it. Another number for each fact, so that each wait that
+        begins is seen."""
+        return self.job.facts - NEVER
+
+    def ends(self, status: JobStatus, reason: str) -> None:
+        """Decide how the job will end, once."""
+        if self.job.ends_as is None:
+            self.change(ends_as=status, reason=reason[:MAX_END_CHARS])
+
+    # Units --------------------------------------------------------------------------------------
+
+    def put_unit(self, unit: Unit, **fields: Any) -> None:
+        """Replace a unit, with these fields too, and keep count of the open ones."""
+        before = self.units.get(unit.unit_id)
+        number = before.number if before else len(self.units)
+        unit = msgspec.structs.replace(unit, number=number, **fields)
+        self.units.put(unit.unit_id, unit)
+        self.open_units += (not unit.stage.ended) - (before is not None and not before.stage.ended)
+
+    # Tasks --------------------------------------------------------------------------------------
+
+    def put_task(self, state: TaskState) -> None:
+        """Replace a task, and keep count of the open ones and of what is waited for."""
+        task_id = state.task.task_id
+        before = self.tasks.get(task_id)
+        number = before.number if before else len(self.tasks)  # also if it is dispatched twice
+        self.tasks.put(task_id, msgspec.structs.replace(state, number=number))
+        was_open = before is not None and before.status.is_open
+        self.open_tasks += state.status.is_open - was_open
+        if state.status.is_open and (before is None or before.deadline != state.deadline):
+            self.deadlines = self.deadlines.pushed((state.deadline, task_id))
+
+    def move(self, state: TaskState, happening: Happening, **fields: Any) -> TaskState | None:
+        """Take a task where the table has it, with these fields too; None if it ignores what has happened.
+        If the task is open then, its wait begins anew."""
+        status = TRANSITIONS.get((state.status, happening))
+        if status is None:
+            return None
+        deadline = self.no_deadline_yet if status.is_open else 0
+        moved = msgspec.structs.replace(state, status=status, deadline=deadline, **fields)
+        self.put_task(moved)
+        return moved
+
+    def send(
+        self,
+        task_id: str,
+        role: str,
+        path: str,
+        work: Work,
+        *,
+        unit: str = "",
+        goal: str = "",
+        reads: tuple[str, ...] = (),
+        earlier: RetriedTask | None = None,
+    ) -> None:
+        """Dispatch the first round of a task, unless an earlier job has finished it."""
+        spec, goal = self.spec, goal or self.spec.goal
+        terms = Terms(
+            consistency=spec.consistency,
+            strategies=spec.strategies,
+            merger=spec.pipeline.merge,
+            goal=goal,
+            deadline_seconds=spec.round_seconds,
+            budget=spec.budget,
+        )
+        task = Task(
+            task_id=task_id,
+            job_id=self.job.job_id,
+            workspace=spec.workspace,
+            role=role,
+            path=path,
+            round=1,
+            goal=goal,
+            reads=reads,
+            after=self.job.change,
+            terms=terms,
+            overrides=spec.overrides,
+            on_move=spec.on_move,
+            deadline_seconds=spec.round_seconds,
+            priority=spec.priority,
+            directory=spec.directory,
+            work=work,
+        )
+        state = self._with_last_round(TaskState(task=task, unit=unit, deadline=self.no_deadline_yet))
+        if earlier is not None:
+            state = msgspec.structs.replace(state, changed=earlier.changed)
+            if earlier.is_done:
+                self.move(state, Happening.LANDED, change=self.job.change)
+                return
+        self.put_task(state)
+        self.commands.append(Dispatch(state.task))
+
+    def send_again(self, state: TaskState, why: str, strategy: Strategy | None = None) -> None:
+        """Dispatch the next round of a task, with the reason why the last one was not enough."""
+        self.count(reworks=1)
+        state = self._next_round(state, why)
+        again = self.move(state, Happening.AGAIN, merge=None, strategy=strategy, result=None, reason=why)
+        if again is not None and strategy is Strategy.LAST_WRITER_WINS:
+            again = self.move(again, Happening.CONFLICT, reminders=0)
+        assert again is not None, "no round is begun before the last one was answered"
+        self.commands.append(Dispatch(queued(again)))
+
+    def ask_person(self, state: TaskState, why: str) -> None:
+        """Let a person resolve a task's conflict, in a round of its own."""
+        state = self._next_round(state, why)
+        self.move(state, Happening.ASK, strategy=Strategy.HUMAN, result=None, reason=why)
+
+    def _next_round(self, state: TaskState, why: str) -> TaskState:
+        task, work = state.task, state.task.work
+        if isinstance(work, EditWork | TestWork):
+            feedback = (*work.feedback, why[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
+            work = msgspec.structs.replace(work, feedback=feedback)
+        task = msgspec.structs.replace(
+            task, round=task.round + 1, after=self.job.change, former=state.former, work=work
+        )
+        return self._with_last_round(msgspec.structs.replace(state, task=task))
+
+    def _with_last_round(self, state: TaskState) -> TaskState:
+        """The task, with terms that name its last round."""
+        terms = msgspec.structs.replace(state.task.terms, is_last_round=not self.can_retry(state))
+        return msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, terms=terms))
+
+    def trouble(self, state: TaskState, reason: str) -> TaskState:
+        """Remember what kept a task from being done."""
+        troubles = noted(state.troubles, reason[:MAX_REASON_CHARS], state.task.round)
+        if troubles is not state.troubles:
+            state = msgspec.structs.replace(state, troubles=troubles)
+            self.put_task(state)
+        return state
+
+    def can_retry(self, state: TaskState) -> bool:
+        """Whether a task has rounds left. A job whose end is decided only publishes."""
+        work = state.task.work
+        if self.job.ends_as is not None and not isinstance(work, PublishWork):
+            return False
+        more = MORE_ROUNDS if isinstance(work, RevertWork | PublishWork) else 0
+        return state.task.round < self.spec.max_rounds + more + min(state.overtaken, MAX_OVERTAKEN)
+
+    def void(self, state: TaskState) -> None:
+        """Ask for the end of a round, which only its answer brings about."""
+        void = Void(reason=state.reason[:MAX_REASON_CHARS], is_retryable=True)
+        self.commands.append(Propose(state.task.task_id, state.task.round, void))
+
+
+def queued(state: TaskState) -> Task:
+    """A task as its worker gets it: the merge of its proposal, if that is waited for. If its last proposal is
+    to land over whatever has changed, a merge worker proposes it again."""
+    task, former, begun = state.task, state.task.former, state.merge
+    if begun is not None and state.status is TaskStatus.MERGING:
+        return msgspec.structs.replace(
+            task,
+            role=merge_role(task.terms, begun.merge.strategy),
+            path=begun.files[0],
+            after=begun.after,
+            former=None,
+            work=MergeWork(proposal=begun.proposal, merge=begun.merge, files=begun.files, tried=begun.tried),
+        )
+    if state.strategy is not Strategy.LAST_WRITER_WINS or former is None:
+        return task
+    return msgspec.structs.replace(
+        task,
+        role=MERGE_ROLE,
+        terms=msgspec.structs.replace(task.terms, strategies=(state.strategy,)),
+        overrides=(),
+        work=MergeWork(proposal=former.proposal, merge=MergeTry(strategy=state.strategy, number=1), files=()),
+    )
+
+
+def strategies_for(overrides: Sequence[StrategyOverride], path: str) -> tuple[Strategy, ...]:
+    """How conflicts of a file are resolved by the first override that matches; none: as in the whole job."""
+    return next((one.strategies for one in overrides if _matches(one.glob, path)), ())
+
+
+def selects(globs: Sequence[str], exclude: Sequence[str], path: str) -> bool:
+    """Whether any of the globs matches a path, and none of those to exclude."""
+    return any(_matches(glob, path) for glob in globs) and not any(_matches(glob, path) for glob in exclude)
+
+
+def _matches(glob: str, path: str) -> bool:
+    """An invalid glob matches nothing: its job is refused when it is checked."""
+    compiled = _compiled(glob)
+    return compiled is not None and compiled.match_file(path)
+
+
+@lru_cache(maxsize=1_000)
+def _compiled(glob: str) -> GitIgnoreSpec | None:
+    try:
+        return GitIgnoreSpec.from_lines([glob])
+    except ValueError:
+        return None
+
+
+def more(counts: Mapping[str, int], name: str) -> Mapping[str, int]:
+    """The counts with one more of this name."""
+    return {**counts, name: counts.get(name, 0) + 1}

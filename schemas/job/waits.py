@@ -1,0 +1,79 @@
+"""The waits of a job, and the facts that end them.
+
+Every wait begins without a deadline. The orchestrator asks for the facts that are due, and writes them: they
+count once the job's fold has read them. So a deadline is a time of one clock, and a fact that is lost is
+written again.
+"""
+
+from collections.abc import Iterator
+from itertools import islice
+
+from codeconvoy.schemas.job.state import NEVER, JobState, TaskState, TaskStatus, is_current
+from codeconvoy.schemas.job_facts import DeadlinePassed, DispatchedRound, JobStatus, TaskDispatched
+from codeconvoy.schemas.job_spec import JobSpec
+
+GRACE_SECONDS = 30
+"""What a round may take beyond its task's deadline; and how long until an unanswered question is repeated."""
+MAX_DOUBLINGS = 10
+"""Of the wait for a merge."""
+ROUNDS_AT_ONCE = 500
+"""Whose deadline is set by one fact."""
+
+
+def next_wait(job: JobState) -> int | None:
+    """When facts are due next, in milliseconds since the epoch. Below 0, and another number each time, if a
+    wait has begun."""
+    if job.ended or job.spec is None:
+        return None
+    first = job.deadlines.first[0] if job.deadlines.first is not None else NEVER
+    earliest = min(first, job.own_deadline)
+    return earliest if earliest != NEVER else None
+
+
+def due_facts(job: JobState, now: int) -> Iterator[TaskDispatched | DeadlinePassed]:
+    """Facts that set the deadlines of waits that have begun, and that end those whose deadline has passed.
+
+    Args:
+        job: as its log has it.
+        now: milliseconds since the epoch.
+    """
+    spec = job.spec
+    if job.ended or spec is None:
+        return
+    begin = max(now, job.passed)
+    if job.own_deadline <= now:
+        is_running = job.status is JobStatus.RUNNING
+        round_, seconds = (0, spec.deadline_seconds) if is_running else (job.closes, GRACE_SECONDS)
+        if job.own_deadline < 0:
+            yield TaskDispatched(task_id="", round=round_, deadline=begin + 1000 * seconds)
+        else:
+            yield DeadlinePassed(round=round_)
+    begun: dict[int, list[DispatchedRound]] = {}
+    for deadline, task_id in dict.fromkeys(job.deadlines.until(now)):
+        state = job.tasks[task_id]
+        round_ = state.task.round
+        if is_current(state, deadline) and deadline < 0:
+            seconds = _patience(spec, state)
+            begun.setdefault(seconds, []).append(DispatchedRound(task_id=task_id, round=round_))
+        elif is_current(state, deadline):
+            yield DeadlinePassed(task_id=task_id, round=round_)
+    for seconds, rounds in begun.items():
+        left = iter(rounds)
+        while some := tuple(islice(left, ROUNDS_AT_ONCE)):
+            deadline = begin + 1000 * seconds
+            yield TaskDispatched(
+                task_id=some[0].task_id, round=some[0].round, deadline=deadline, also=some[1:]
+            )
+
+
+def _patience(spec: JobSpec, state: TaskState) -> int:
+    """Seconds that a task may stay in its status. A merge is asked for again, less and less often."""
+    match state.status:
+        case TaskStatus.DISPATCHED:
+            return spec.round_seconds + GRACE_SECONDS
+        case TaskStatus.MERGING:
+            return (spec.round_seconds + GRACE_SECONDS) << min(state.reminders, MAX_DOUBLINGS)
+        case TaskStatus.HUMAN:
+            return spec.human.deadline_seconds
+        case _:
+            return GRACE_SECONDS

@@ -1,0 +1,40 @@
+"""How many of the tests that a job was asked for are on its branch, and why the others are not."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from codeconvoy.schemas.job.state import Unit
+
+MAX_CAUSE_CHARS = 300
+
+
+class KeptTests(msgspec.Struct, frozen=True, kw_only=True):
+    """The tests of a job, counted in files."""
+
+    asked: int
+    kept: int
+    """On the branch."""
+    missing: Mapping[str, int]
+    """The others by cause, the most frequent first."""
+
+    def __str__(self) -> str:
+        """Such as `12 of 17 kept: no module named torch in the sandbox (4), the tester wrote none (1)`."""
+        several = len(self.missing) > 1
+        causes = (f"{cause} ({count})" if several else cause for cause, count in self.missing.items())
+        return f"{self.kept} of {self.asked} kept" + (f": {', '.join(causes)}" if self.missing else "")
+
+
+def kept_tests(units: Iterable[Unit]) -> KeptTests:
+    """Count the tests of these units."""
+    asked, missing = 0, Counter[str]()
+    for unit in units:
+        if not unit.tester and not unit.untested:
+            continue
+        asked += 1
+        if unit.untested:
+            missing[unit.untested.partition("\n")[0][:MAX_CAUSE_CHARS]] += 1
+        elif not unit.has_tests:
+            missing["not written before the job ended"] += 1
+    return KeptTests(asked=asked, kept=asked - missing.total(), missing=dict(missing.most_common()))

@@ -1,0 +1,451 @@
+"""Decides what becomes of every record on `proposals`. Pure: it compares, and never merges or reads a clock.
+
+So every replica, every rebuild and every audit agrees. The rules, in this order:
+
+1. A round that was answered gets the same answer again. Of a closed job nothing lands: its rounds are void,
+   but for the results of its check and of its publishing.
+2. `Void` ends a round. What is unsafe or too large is refused.
+3. With strong consistency, a proposal is sent back if a file that its author had read has changed since.
+4. A proposal lands whole, as the next change, if every file that it edits holds what its author found there,
+   or already what the author made of it.
+5. Otherwise it is merged by the first of its strategies, in a worker; its merged form is a proposal for the
+   same round. The next strategy is tried if that fails, or comes too late five times in a row. If the next
+   one is a rework, or none is left, the proposal is sent back. In a task's last round a rework is skipped.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+import msgspec
+
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Consistency, Entry, Strategy, Tried
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.persistent_map import Draft
+from codeconvoy.schemas.proposals import (
+    IN_GIT,
+    Close,
+    Edit,
+    MergeTry,
+    ProposalPayload,
+    ProposalRecord,
+    Proposed,
+    Unmerged,
+    Void,
+    WorkspaceOpened,
+)
+from codeconvoy.schemas.results import Checked, Published, Reviewed, Tested
+from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, folded, levels
+from codeconvoy.schemas.workspace.proposal_checks import check_proposal
+from codeconvoy.schemas.workspace.state import (
+    NO_FILE,
+    Base,
+    Conflict,
+    File,
+    JobEnd,
+    Round,
+    Workspace,
+)
+
+MAX_OVERTAKEN = 5
+MAX_REASON_CHARS = 2_000
+IN_WORKERS = frozenset(
+    {Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.SEMANTIC, Strategy.LAST_WRITER_WINS}
+)
+"""Strategies that a merge worker carries out. The others need the author or a person."""
+
+
+class Changed(NamedTuple):
+    """A file that a change has changed."""
+
+    path: str
+    before: Entry | None
+    after: Entry | None
+
+
+class Verdict(NamedTuple):
+    """What became of a record."""
+
+    answer: Answer | None = None
+    """The answer to the round or job that the record is about; None: there is none yet."""
+    changed: tuple[Changed, ...] = ()
+    """What has landed, as change `answer.change`."""
+    conflict: Conflict | None = None
+    """The merge that is to be made now; with an answer, the conflict of the round that this ended."""
+    is_repeat: bool = False
+    """Everything was said before: the record changed nothing."""
+
+
+IGNORED = Verdict(is_repeat=True)
+
+
+def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Workspace, Verdict]:
+    """The workspace after a record, and what became of the record.
+
+    Args:
+        workspace: as all earlier records left it.
+        record: the next one of its log.
+        offset: where the record is on the log.
+    """
+    payload = record.payload
+    if isinstance(payload, WorkspaceOpened):
+        return _open(workspace, payload)
+    end = workspace.job(record.job_id)
+    if end.answer is not None:
+        return _after_end(workspace, payload, end.answer)
+    if isinstance(payload, Close):
+        return _close(workspace, record.job_id, payload, end)
+    known = workspace.round(record.task_id)
+    if record.round < known.number:
+        return workspace, IGNORED
+    if record.round > known.number:
+        known = Round(job_id=record.job_id, number=record.round)
+    if known.answer is not None:
+        return workspace, Verdict(known.answer, is_repeat=True)
+    match payload:
+        case Void():
+            return _settle(workspace, record, known, _void(workspace, payload))
+        case Unmerged():
+            return _unmerged(workspace, record, known, payload)
+        case Proposed():
+            return _proposed(workspace, record, known, payload, offset)
+
+
+class Needs(NamedTuple):
+    """The keys of a workspace's maps that deciding a record looks at, or changes."""
+
+    files: frozenset[str] = frozenset()
+    names: frozenset[str] = frozenset()
+    rounds: frozenset[str] = frozenset()
+    jobs: frozenset[str] = frozenset()
+
+
+def needs(record: ProposalRecord) -> Needs:
+    """What of the workspace has to be in memory for `fold`; nothing else is looked at."""
+    payload, job, task = record.payload, frozenset((record.job_id,)), frozenset((record.task_id,))
+    match payload:
+        case WorkspaceOpened(files=files):
+            paths = [listed.path for listed in files]
+            return Needs(frozenset(paths), _names(paths))
+        case Close(judged=judged, tasks=tasks):
+            return Needs(frozenset(one.path for one in judged), rounds=frozenset(tasks), jobs=job)
+        case Proposed(edits=edits, carried=carried, reads=reads, earlier=earlier):
+            paths = [edit.path for edit in edits]
+            seen = (*reads, *(read.path for read in earlier), *(one.path for one in carried))
+            known = frozenset((*paths, *seen))
+            return Needs(known, _names(paths), task, job)
+        case _:
+            return Needs(rounds=task, jobs=job)
+
+
+def _names(paths: Iterable[str]) -> frozenset[str]:
+    return frozenset(folded(level) for path in paths for level in levels(path))
+
+
+def _answer(workspace: Workspace, kind: AnswerKind, reason: str) -> Answer:
+    return Answer(kind=kind, change=workspace.changes, reason=reason[:MAX_REASON_CHARS])
+
+
+def _void(workspace: Workspace, void: Void) -> Answer:
+    answer = _answer(workspace, AnswerKind.VOID, void.reason)
+    return msgspec.structs.replace(
+        answer,
+        is_retryable=void.is_retryable,
+        is_over_budget=void.is_over_budget,
+        refusal=void.refusal,
+    )
+
+
+def _after_end(workspace: Workspace, payload: ProposalPayload, closed: Answer) -> tuple[Workspace, Verdict]:
+    """Answer a record of a closed job. It changes no file any more, but is still checked and published."""
+    match payload:
+        case Close():
+            return workspace, Verdict(closed, is_repeat=True)
+        case Void():
+            return workspace, Verdict(_void(workspace, payload), is_repeat=True)
+        case Proposed(edits=(), result=Checked() | Published()):
+            after = msgspec.structs.replace(workspace, published=_published(workspace, payload))
+            return after, Verdict(_answer(workspace, AnswerKind.LANDED, ""))
+        case _:
+            return workspace, Verdict(
+                _answer(workspace, AnswerKind.VOID, "its job has ended"), is_repeat=True
+            )
+
+
+def _settle(
+    workspace: Workspace, record: ProposalRecord, known: Round, answer: Answer
+) -> tuple[Workspace, Verdict]:
+    """Answer a round, for good."""
+    settled = msgspec.structs.replace(known, answer=answer, conflict=None)
+    rounds = workspace.rounds.updated({record.task_id: settled})
+    return msgspec.structs.replace(workspace, rounds=rounds), Verdict(answer, conflict=known.conflict)
+
+
+# Proposals ----------------------------------------------------------------------------------------
+
+
+def _proposed(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
+) -> tuple[Workspace, Verdict]:
+    try:
+        check_proposal(proposed, workspace)
+        stale = _stale(workspace, proposed)
+        is_judgement = isinstance(proposed.result, Reviewed | Tested)
+        if stale and (is_judgement or proposed.terms.consistency is Consistency.STRONG):
+            reason = f"changed since snapshot {proposed.snapshot}: {', '.join(stale[:5])}"
+            sent_back = _answer(workspace, AnswerKind.SENT_BACK, reason)
+            return _settle(workspace, record, known, msgspec.structs.replace(sent_back, stale=stale))
+        if all(_fits(workspace, edit) for edit in proposed.edits) or _wins(workspace, known, proposed):
+            return _land(workspace, record, known, proposed, offset)
+        return _in_conflict(workspace, record, known, proposed, offset)
+    except BadInput as bad:
+        return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(bad)))
+
+
+def _stale(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
+    """The files that its author had read and that have changed since."""
+    reads = [(path, proposed.snapshot) for path in proposed.reads]
+    reads += [(read.path, read.snapshot) for read in proposed.earlier]
+    return tuple(path for path, snapshot in reads if workspace.file(path).change > snapshot)
+
+
+def _fits(workspace: Workspace, edit: Edit) -> bool:
+    """Whether the file holds what the author found there, or made of it."""
+    return workspace.file(edit.path).entry in (edit.base, edit.result)
+
+
+def _wins(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
+    """Whether the proposal lands over whatever has changed."""
+    merge, conflict = proposed.merge, known.conflict
+    if merge is None:
+        return _strategies(workspace, proposed)[:1] == (Strategy.LAST_WRITER_WINS,)
+    if merge.strategy is not Strategy.LAST_WRITER_WINS:
+        return False
+    if conflict is None:  # so a person's deadline has passed, and the default decides
+        return True
+    # More files may have changed since the conflict began, and not all may be overwritten.
+    return merge == conflict.merge and merge.strategy in _strategies(workspace, proposed)
+
+
+def _land(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
+) -> tuple[Workspace, Verdict]:
+    """Take all edits as one change. A proposal that changes nothing takes no number.
+
+    Raises:
+        BadInput: the name of a new file is taken.
+    """
+    changed = tuple(
+        Changed(edit.path, now, edit.result)
+        for edit in proposed.edits
+        if (now := workspace.file(edit.path).entry) != edit.result
+    )
+    number = workspace.changes + bool(changed)
+    names, files = Draft(workspace.names), Draft(workspace.files)
+    _rename(names, changed, is_in_git=bool(proposed.commit))
+    for path, before, after in changed:
+        same = before is not None and after is not None and before.blob == after.blob
+        was = files.get(path) or NO_FILE
+        versions = was.versions + (was != NO_FILE)
+        held_at = was.offset if same else IN_GIT
+        files.put(path, File(entry=after, change=number, offset=held_at, versions=versions))
+    for path, blob, held_at in _contents(proposed, offset):
+        file = files.get(path)
+        if file is not None and file.offset == IN_GIT and file.entry is not None and file.entry.blob == blob:
+            files.put(path, msgspec.structs.replace(file, offset=held_at))
+    landed = msgspec.structs.replace(
+        workspace,
+        changes=number,
+        names=names.frozen(),
+        files=files.frozen(),
+        published=_published(workspace, proposed),
+    )
+    answer = Answer(kind=AnswerKind.LANDED, change=number, stale=_stale(workspace, proposed))
+    settled, verdict = _settle(landed, record, known, answer)
+    return settled, verdict._replace(changed=changed)
+
+
+def _published(workspace: Workspace, proposed: Proposed) -> Published | None:
+    """The latest publication. Of two at once, the one with more changes is built on the other."""
+    known, result = workspace.published, proposed.result
+    if isinstance(result, Published) and (known is None or result.change >= known.change):
+        return result
+    return known
+
+
+def _rename(names: Names, changed: Iterable[Changed], *, is_in_git: bool) -> None:
+    """Free the names of deleted files, then take those of new ones."""
+    added = [path for path, before, _ in changed if before is None]
+    for path, _, after in changed:
+        if after is None:
+            count_name(names, path, -1)
+    for path in added:
+        add_name(names, path, is_in_git=is_in_git)
+
+
+def _contents(proposed: Proposed, offset: int) -> Iterator[tuple[str, str, int]]:
+    """The contents of a record's files, as path, blob id, and offset of the record that holds it.
+
+    An edit of the mode alone leaves the content where it was found. Others that the record lacks are in git.
+    """
+    for edit in proposed.edits:
+        if edit.result is not None and edit.content is not None:
+            yield edit.path, edit.result.blob, offset
+        elif edit.result is not None and edit.base is not None and edit.base.blob == edit.result.blob:
+            yield edit.path, edit.result.blob, edit.found_at
+    for carried in proposed.carried:
+        yield carried.path, blob_id(carried.content), offset
+
+
+# Conflicts ----------------------------------------------------------------------------------------
+
+
+def _in_conflict(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
+) -> tuple[Workspace, Verdict]:
+    """Have a proposal merged that does not fit."""
+    conflict = known.conflict
+    apart = tuple(edit.path for edit in proposed.edits if not _fits(workspace, edit))
+    if proposed.merge is None:
+        if conflict is not None:  # whoever waits asks again
+            return workspace, Verdict(conflict=conflict, is_repeat=True)
+        first = MergeTry(strategy=Strategy.THREE_WAY, number=0)
+        conflict = Conflict(
+            proposal=offset,
+            merge=first,
+            files=apart,
+            next=_strategies(workspace, proposed),
+            terms=proposed.terms,
+        )
+        return _try_next(workspace, record, known, conflict)
+    if conflict is None or proposed.merge != conflict.merge:
+        return workspace, IGNORED
+    if proposed.merge.strategy is Strategy.LAST_WRITER_WINS:
+        tried = {one.strategy for one in conflict.tried}
+        left = tuple(one for one in _strategies(workspace, proposed) if one not in tried)
+        reason = f"may not replace what has changed meanwhile: {', '.join(apart[:5])}"
+        after = msgspec.structs.replace(conflict, files=apart, next=left)
+        return _give_up(workspace, record, known, after, reason)
+    overtaken = conflict.overtaken + 1
+    if overtaken == MAX_OVERTAKEN:
+        reason = f"{overtaken} merges were overtaken by other changes"
+        return _give_up(workspace, record, known, conflict, reason)
+    # The next try waits in the line of the file that was too fast for this one.
+    files = tuple(dict.fromkeys((*apart, *conflict.files)))
+    again = msgspec.structs.replace(conflict, files=files, overtaken=overtaken)
+    return _try(workspace, record, known, again, conflict.merge.strategy)
+
+
+def _strategies(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, ...]:
+    """Those of the first file in conflict that has its own, else the proposal's.
+
+    A strategy decides the whole proposal. So if some files may be overwritten, the file counts that allows it
+    last, or never.
+    """
+    apart = [edit.strategies for edit in proposed.edits if not _fits(workspace, edit)]
+    first = next(filter(None, apart), proposed.terms.strategies)
+    return max((first, *(own or proposed.terms.strategies for own in apart)), key=_tries_before_overwriting)
+
+
+def _tries_before_overwriting(strategies: tuple[Strategy, ...]) -> int:
+    overwrites = Strategy.LAST_WRITER_WINS
+    return strategies.index(overwrites) if overwrites in strategies else len(Strategy)
+
+
+def _unmerged(
+    workspace: Workspace, record: ProposalRecord, known: Round, unmerged: Unmerged
+) -> tuple[Workspace, Verdict]:
+    """Try the next strategy. A repeated record counts once."""
+    conflict = known.conflict
+    if conflict is None or unmerged.merge != conflict.merge:
+        return workspace, IGNORED
+    return _give_up(workspace, record, known, conflict, unmerged.reason)
+
+
+def _give_up(
+    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict, reason: str
+) -> tuple[Workspace, Verdict]:
+    """Go on to the next strategy, since the present one has failed."""
+    failed = Tried(strategy=conflict.merge.strategy, reason=reason[:MAX_REASON_CHARS])
+    after = msgspec.structs.replace(conflict, tried=(*conflict.tried, failed), overtaken=0)
+    return _try_next(workspace, record, known, after)
+
+
+def _try_next(
+    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict
+) -> tuple[Workspace, Verdict]:
+    """Go on to the next strategy of a conflict; send the proposal back if a worker can't carry it out."""
+    following = conflict.next
+    if conflict.terms.is_last_round and following[:1] == (Strategy.REWORK,):
+        following = following[1:]
+    strategy, rest = next(iter(following), None), following[1:]
+    if strategy is Strategy.FIRST_WRITER_WINS:
+        reason = "other changes came first"
+        lost = _answer(workspace, AnswerKind.REFUSED, f"{strategy}: {reason}")
+        tried = (*conflict.tried, Tried(strategy=strategy, reason=reason))
+        return _settle(workspace, record, known, msgspec.structs.replace(lost, tried=tried))
+    if strategy is None or strategy not in IN_WORKERS:
+        reason = conflict.tried[-1].reason if conflict.tried else "files that it edits have changed since"
+        answer = _answer(workspace, AnswerKind.SENT_BACK, reason)
+        sent_back = msgspec.structs.replace(answer, tried=conflict.tried, strategies=following)
+        return _settle(workspace, record, known, sent_back)
+    return _try(workspace, record, known, msgspec.structs.replace(conflict, next=rest), strategy)
+
+
+def _try(
+    workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict, strategy: Strategy
+) -> tuple[Workspace, Verdict]:
+    merge = MergeTry(strategy=strategy, number=conflict.merge.number + 1)
+    tried = msgspec.structs.replace(conflict, merge=merge, after=workspace.changes)
+    rounds = workspace.rounds.updated({record.task_id: msgspec.structs.replace(known, conflict=tried)})
+    return msgspec.structs.replace(workspace, rounds=rounds), Verdict(conflict=tried)
+
+
+# Workspaces and jobs ------------------------------------------------------------------------------
+
+
+def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Verdict]:
+    """Take the next part of the base tree. What was taken before is not taken again."""
+    base, left = workspace.base, opened.parts - opened.part
+    is_next = opened.part == 0 if base is None else base.commit == opened.commit and base.missing == left
+    if not is_next or left <= 0:
+        done = base is not None and not base.missing
+        return workspace, Verdict(_answer(workspace, AnswerKind.LANDED, "") if done else None, is_repeat=True)
+    names, files = Draft(workspace.names), Draft(workspace.files)
+    for listed in opened.files:
+        if (files.get(listed.path) or NO_FILE).entry is None:
+            files.put(listed.path, File(entry=listed.entry, change=0))
+            count_name(names, listed.path, 1)
+    base = Base(
+        repository=opened.repository,
+        ref=opened.ref,
+        commit=opened.commit,
+        branch=opened.branch,
+        check=opened.check,
+        missing=left - 1,
+        prepare=opened.prepare,
+        directory=opened.directory,
+        follows=opened.follows,
+    )
+    after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
+    return after, Verdict(None if base.missing else _answer(after, AnswerKind.LANDED, ""))
+
+
+def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tuple[Workspace, Verdict]:
+    """End a job, unless a file that its reviews and tests judged has changed since."""
+    if close.number < end.number:
+        return workspace, IGNORED
+    moved = tuple(one.path for one in close.judged if workspace.file(one.path).change > one.snapshot)
+    if moved:
+        answer = _answer(
+            workspace, AnswerKind.SENT_BACK, f"changed since they were judged: {', '.join(moved[:5])}"
+        )
+        jobs = workspace.jobs.updated({job_id: JobEnd(number=close.number)})
+        verdict = Verdict(msgspec.structs.replace(answer, stale=moved))
+        return msgspec.structs.replace(workspace, jobs=jobs), verdict
+    answer = _answer(workspace, AnswerKind.CLOSED, "")
+    jobs = workspace.jobs.updated({job_id: JobEnd(number=close.number, answer=answer)})
+    own = (task for task in close.tasks if task in workspace.rounds)
+    rounds = workspace.rounds.updated({t: None for t in own if workspace.round(t).job_id == job_id})
+    return msgspec.structs.replace(workspace, jobs=jobs, rounds=rounds), Verdict(answer)

@@ -1,0 +1,219 @@
+"""The fold of a job on random facts: late, doubled, out of order, about rounds that never were."""
+
+import asyncio
+import random
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.fold import fold
+from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job.step import AnswerSubmission
+from codeconvoy.schemas.job.waits import next_wait
+from codeconvoy.schemas.job_facts import JobFact
+from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
+from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
+from codeconvoy.schemas.tasks import (
+    CheckWork,
+    ImportWork,
+    PlanWork,
+    PublishWork,
+    ReviewWork,
+    RunWork,
+    Task,
+)
+from codeconvoy.workers.projection import job_fields as job_states
+from tests.support.job_world import JOB, JobWorld, spec
+
+FILES = ("a.py", "b.py")
+SIDE_BY_SIDE = (
+    TaskSpec(role="g1", path="a.py", also=("b.py",)),
+    TaskSpec(role="tester", path="a.py", kind=TaskKind.TEST),
+)
+SHAPES: list[dict[str, object]] = [{}, {"tasks": SIDE_BY_SIDE, "files": ()}, {"planner": "planner"}]
+SEEDS = st.integers(0, 2**32)
+
+
+@st.composite
+def specs(draw: st.DrawFn) -> JobSpec:
+    """Jobs of every shape: pipelines, planners, tasks side by side, a check, a short deadline."""
+    pipeline = Pipeline(
+        generate=draw(st.sampled_from([("g1",), ("g1", "g2")])),
+        review=draw(st.sampled_from([(), ("r1",), ("r1", "r2")])),
+        test=draw(st.sampled_from([(), ("tester",)])),
+    )
+    default = draw(st.sampled_from([Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS]))
+    return spec(
+        pipeline=pipeline,
+        check=draw(st.sampled_from(["", "make test"])),
+        parallel=draw(st.integers(0, 2)),
+        max_rounds=draw(st.integers(1, 3)),
+        human=HumanSpec(deadline_seconds=100, default=default),
+        deadline_seconds=draw(st.sampled_from([100_000, 25])),
+        **draw(st.sampled_from(SHAPES)),
+    )
+
+
+class RandomWorld(JobWorld):
+    """A world that draws what happens."""
+
+    def __init__(self, job: JobSpec, seed: int) -> None:
+        self.random = random.Random(seed)
+        super().__init__(job)
+
+    def happen(self) -> None:
+        """One thing happens."""
+        match self.random.choices(
+            ("answer", "late", "again", "merge", "delay", "deadline", "close"), (60, 4, 8, 8, 2, 3, 9)
+        )[0]:
+            case "answer" if self.waiting():
+                self.answer_somehow(self.random.choice(self.waiting()))
+            case "late":
+                self.answer_somehow(self.random.choice(self.queue))
+            case "again":
+                self.say(self.random.choice(self.log).payload)
+            case "merge" if self.waiting():
+                self.merges(self.random.choice(self.waiting()), self.random.randint(1, 3))
+            case "delay" if self.waiting():
+                task = self.random.choice(self.waiting())
+                begun = self.state.tasks[task.task_id].merge  # nobody has a merge that has not begun
+                self.delay(task, "away", self.random.randint(0, begun.merge.number if begun else 0))
+            case "deadline" if next_wait(self.state) is not None:
+                self.pass_deadline()
+            case "close" if self.state.closes:
+                self.answer_close()
+            case _:
+                pass
+
+    def answer_close(self) -> None:
+        if not self.state.is_closed:
+            self.closes(*self.random.choice([(), (), ("a.py",)]))
+
+    def answer_somehow(self, task: Task) -> None:
+        kind = self.random.choices(list(AnswerKind)[:4], (80, 8, 4, 8))[0]
+        if kind is AnswerKind.SENT_BACK:
+            self.send_back(task, "no")
+        elif kind is not AnswerKind.LANDED:
+            retryable, over = self.random.random() < 0.7, self.random.random() < 0.05
+            self.answer(task, kind, reason="no", is_retryable=retryable, is_over_budget=over)
+        else:
+            result = self.result(task) if self.random.random() < 0.98 else None
+            changes = isinstance(result, Worked) and self.random.random() < 0.8
+            self.answer(task, result=result, changed=(task.path,) if changes else ())
+
+    def result(self, task: Task) -> Result:
+        likely = self.random.random() < 0.6
+        match task.work:
+            case ImportWork(paths=paths):
+                return Imported(commit="c0ffee", files=tuple(dict.fromkeys(FILES + paths)))
+            case PlanWork():
+                return Planned(tasks=(TaskSpec(role="g1", path="z.py"),))
+            case ReviewWork():
+                return Reviewed(approved=likely, lens="l", comments=("because",))
+            case RunWork():
+                outcomes = ["passed", "passed", "failed", "regressed", "not_executed"]
+                return Tested(outcome=self.random.choice(outcomes))
+            case CheckWork():
+                return Checked(passed=likely, executed=True, exit_code=0)
+            case PublishWork():
+                return Published(branch="b", commit="c", base_commit="b", commits=1, change=0)
+            case _:
+                return Worked()
+
+    def drain(self) -> None:
+        """All agents are gone: only deadlines pass, and `proposals` answers."""
+        for _ in range(3_000):
+            if self.state.ended:
+                return
+            voided = [s.task for s in self.state.tasks.values() if s.status is TaskStatus.VOIDED]
+            if voided:
+                self.void(voided[0], "given up", is_retryable=True)
+            elif self.state.closes and not self.state.is_closed and not self.waiting():
+                self.answer_close()
+            self.pass_deadline() if not self.state.ended else None
+        raise AssertionError(f"the job does not end: {self.stages}, {self.doing()}")
+
+
+def world_after(job: JobSpec, seed: int, steps: int) -> RandomWorld:
+    world = RandomWorld(job, seed)
+    for _ in range(steps):
+        world.happen()
+    return world
+
+
+@settings(max_examples=200)
+@given(specs(), SEEDS, st.integers(0, 200), st.booleans())
+def test_every_job_ends_with_a_reason_after_a_bounded_number_of_rounds(
+    job: JobSpec, seed: int, steps: int, cancelled: bool
+) -> None:
+    world = world_after(job, seed, steps)
+    if cancelled:
+        world.cancel()
+    world.drain()
+    assert world.state.reason
+    assert all(state.task.round <= 20 for state in world.state.tasks.values())
+    _fold_again(world.log, world.state)
+
+
+def _fold_again(log: Sequence[JobFact], state: JobState) -> None:
+    """Another replica comes to the same bytes, also from what was stored piece by piece on the way."""
+    fields: dict[str, bytes | None] = {}
+
+    async def read(names: Sequence[str]) -> Sequence[bytes | None]:
+        return [fields.get(name) for name in names]
+
+    again = stored = JobState(job_id=JOB)
+    for number, fact in enumerate(log):
+        again, commands = fold(again, fact)
+        before = stored
+        stored, same = fold(stored, fact)
+        assert commands == same
+        fields.update(job_states.dump(before, stored))
+        if number % 7 == 0:
+            loaded = asyncio.run(job_states.load(JOB, read))
+            assert next_wait(loaded) == next_wait(stored)
+            stored = loaded
+    expected: Mapping[str, bytes | None] = job_states.dump(None, state)
+    assert job_states.dump(None, again) == job_states.dump(None, stored) == expected == fields
+
+
+@settings(max_examples=100)
+@given(specs(), SEEDS, st.integers(0, 80))
+def test_a_fact_that_is_repeated_at_any_later_time_changes_nothing(
+    job: JobSpec, seed: int, steps: int
+) -> None:
+    world = world_after(job, seed, steps)
+    clock = {"facts": 0, "updated_at": 0}
+    before = msgspec.structs.replace(world.state, **clock)
+    for fact in world.log:
+        again, commands = fold(world.state, fact)
+        # A submission that is delivered again is answered again.
+        assert all(isinstance(command, AnswerSubmission) for command in commands)
+        assert msgspec.structs.replace(again, **clock) == before, fact
+
+
+@given(specs(), SEEDS, st.integers(0, 100))
+def test_a_cancelled_job_dispatches_nothing_but_its_publishing(job: JobSpec, seed: int, steps: int) -> None:
+    world = world_after(job, seed, steps)
+    world.cancel()
+    dispatched = len(world.queue)
+    world.drain()
+    assert all(isinstance(task.work, PublishWork) for task in world.queue[dispatched:])
+
+
+def test_random_runs_reach_every_status_of_a_task() -> None:
+    """Else the tests above might be about nothing."""
+    reached = set()
+    for seed in range(100):
+        world = RandomWorld(spec(human=HumanSpec(deadline_seconds=100), parallel=seed % 2), seed)
+        for _ in range(40):
+            world.happen()
+            reached |= {state.status for state in world.state.tasks.values()}
+        world.cancel()
+        world.drain()
+        reached |= {state.status for state in world.state.tasks.values()}
+    assert reached == set(TaskStatus)

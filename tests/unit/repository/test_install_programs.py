@@ -1,0 +1,48 @@
+"""How `make` installs missing programs, on a PATH that has only a mock package manager."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from tests.support.pages import ROOT
+
+SCRIPT = ROOT / "deploy" / "install-programs.sh"
+
+
+def install(directory, uid, answer=None):
+    """Ask for sh, which is there, and ssh-keygen. With an answer, standard input is a terminal."""
+    scripts = {
+        "id": f"echo {uid}",
+        "sudo": 'exec "$@"',
+        "apt-get": f'echo "$@" > called; {shutil.which("cp")} id ssh-keygen',
+        "sh": 'exec /bin/sh "$@"',
+    }
+    for name, text in scripts.items():
+        (directory / name).write_text(f"#!/bin/sh\n{text}\n")
+        (directory / name).chmod(0o755)
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "wb", buffering=0) as keys, open(terminal, "rb") as typed:
+        keys.write(f"{answer}\n".encode())
+        argv, stdin = (
+            [shutil.which("bash"), SCRIPT, "sh", "ssh-keygen"],
+            subprocess.DEVNULL if answer is None else typed,
+        )
+        return subprocess.run(
+            argv, cwd=directory, env={"PATH": str(directory)}, stdin=stdin, capture_output=True, text=True
+        )
+
+
+@pytest.mark.parametrize(("uid", "answer"), [(0, None), (1000, "y")])
+def test_missing_programs_are_installed_once_as_root_or_after_asking(tmp_path, uid, answer):
+    assert install(tmp_path, uid, answer).returncode == 0
+    assert (tmp_path / "called").read_text().endswith("recommends openssh-client\n")
+    assert install(tmp_path, uid, answer).stdout == ""
+
+
+@pytest.mark.parametrize("answer", [None, "", "n"])
+def test_without_consent_the_command_is_only_printed(tmp_path, answer):
+    done = install(tmp_path, 1000, answer)
+    assert done.returncode == 1 and "openssh-client" in done.stderr
+    assert not (tmp_path / "called").exists()

@@ -1,0 +1,147 @@
+"""Metrics, dashboards, alerts and the page about them agree, and each alert fires for its fault."""
+
+import re
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import pytest
+import yaml
+from prometheus_client import CollectorRegistry, generate_latest
+from redis.asyncio import Redis
+
+from codeconvoy.orchestrator.jobs.job_metrics import JobMetrics
+from codeconvoy.orchestrator.processes.status_server import StatusServer
+from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.workers.engine.metrics import Families
+from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.safeguards.chain import Chain
+from tests.support.dashboards import DIRECTORY, PANELS, written
+from tests.support.pages import ROOT, anchors
+from tests.support.prometheus import RULES, alerts, promtool
+from tests.support.scripted_provider import Server
+
+PAGE = ROOT / "docs" / "operating.md"
+HEALTHY = {
+    'convoy_healthy{component="orchestrator"}': "1x60",
+    'convoy_healthy{component="projector"}': "1x60",
+    'convoy_healthy{component="detector"}': "1x60",
+    "convoy_oldest_undecided_proposal_seconds": "20x60",
+    'convoy_proposals_total{outcome="landed"}': "0+5x60",
+    'convoy_lag_records{engine="detector"}': "0 3 0 8 2x56",
+    'convoy_stopped_partitions{engine="detector"}': "0x60",
+    'convoy_open_tasks{role="isort",status="dispatched"}': "12x60",
+    'convoy_open_tasks{role="merge",status="merging"}': "2x60",
+    'convoy_open_tasks{role="editor",status="human"}': "1x60",
+    'convoy_agents{role="isort",state="working"}': "4x60",
+    'convoy_agents{role="merge",state="working"}': "0x60",
+    'convoy_lag_records{engine="projector.jobs"}': "10x60",
+    'convoy_records_total{engine="projector.jobs"}': "0+600x60",
+    'convoy_breaker_state{provider="openai",state="closed"}': "1 1 0 1x57",
+    'convoy_dead_letters_total{engine="isort"}': "0x60",
+    "convoy_jobs_nearly_out_of_budget": "0x60",
+}
+"""Series of a fleet at work, with a value each minute."""
+FAULTS: Mapping[str, Mapping[str, str]] = {
+    "ConvoyNothingLands": {
+        "convoy_oldest_undecided_proposal_seconds": "0+60x60",
+        'convoy_proposals_total{outcome="landed"}': "7x60",
+    },
+    "ConvoyPartitionStopped": {'convoy_stopped_partitions{engine="detector"}': "1x60"},
+    "ConvoyComponentMissing": {'convoy_healthy{component="detector"}': "1 1 stale"},
+    "ConvoyRoleWithoutWorkers": {'convoy_agents{role="merge",state="working"}': "0 0 stale"},
+    "ConvoyProjectionBehind": {'convoy_lag_records{engine="projector.jobs"}': "0+500x60"},
+    "ConvoyBreakerOpen": {'convoy_breaker_state{provider="openai",state="closed"}': "0x60"},
+    "ConvoyDeadLetters": {'convoy_dead_letters_total{engine="isort"}': "0x40 1x20"},
+    "ConvoyBudgetNearlyUsedUp": {"convoy_jobs_nearly_out_of_budget": "1x60"},
+}
+HANGING = {'convoy_healthy{component="projector"}': "1 1 0x58"}
+
+
+@pytest.fixture(scope="module")
+def exposed() -> str:
+    """What a process with all components would serve at /metrics."""
+    registry = CollectorRegistry()
+    Families(registry)
+    ModelMetrics(registry)
+    JobMetrics(registry, lambda: time.time_ns() // 1_000_000)
+    StatusServer(registry, (), "127.0.0.1", 0).close()
+    return generate_latest(registry).decode()
+
+
+def known(exposed: str) -> set[str]:
+    """The names of the metrics. Processes serve no times of creation."""
+    return {name for name in re.findall(r"^# TYPE (\w+)", exposed, re.MULTILINE) if "_created" not in name}
+
+
+def names_in(text: str) -> set[str]:
+    return {re.sub(r"_(bucket|count|sum)$", "", name) for name in re.findall(r"\bconvoy_\w+", text)}
+
+
+def test_the_names_follow_prometheus_conventions(exposed: str) -> None:
+    promtool("check", "metrics", given=exposed)
+
+
+def test_the_page_lists_every_metric(exposed: str) -> None:
+    listed = re.findall(r"^\| `(convoy_\w+)` ", PAGE.read_text(), re.MULTILINE)
+    deprecated = set(re.findall(r"^# HELP (\w+) Deprecated", exposed, re.MULTILINE))
+    assert sorted(listed) == sorted(known(exposed) - deprecated)
+    assert deprecated <= names_in((ROOT / "docs" / "upgrading.md").read_text())
+
+
+def queries() -> Iterator[str]:
+    yield from (query for panels in PANELS.values() for query in panels.values())
+    yield from (str(alert["expr"]) for alert in alerts().values())
+
+
+def test_queries_name_metrics_that_are_exposed(exposed: str) -> None:
+    assert [query for query in queries() if not names_in(query) <= known(exposed)] == []
+
+
+def test_what_models_cost_is_exposed_before_their_first_call() -> None:
+    """Prometheus' `increase` and `rate` take no notice of a series' first value."""
+    registry = CollectorRegistry()
+    chain = Chain(Redis(), "p", ModelMetrics(registry), time.monotonic)
+    chain.around(Role("a", RoleKind.EDIT, "", "openai", model="m"), Server())
+    series = {sample.name for metric in registry.collect() for sample in metric.samples}
+    queries = " ".join(PANELS["the money"].values())
+    assert set(re.findall(r"(?:increase|rate)\((\w+)", queries)) <= series
+
+
+def test_the_dashboards_are_as_generated() -> None:
+    """If not: python -m tests.support.dashboards"""
+    assert {file: file.read_text() for file in (DIRECTORY / "dashboards").iterdir()} == written()
+
+
+def test_the_configuration_is_valid() -> None:
+    promtool("check", "config", str(ROOT / "deploy" / "prometheus.yml"))
+
+
+def test_every_alert_has_a_runbook() -> None:
+    for alert in alerts().values():
+        page, _, anchor = alert["annotations"]["runbook"].partition("#")
+        assert ROOT / page == PAGE and anchor in anchors(PAGE)
+
+
+def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path) -> None:
+    assert set(FAULTS) == set(alerts())
+    cases = [case(name, "healthy", {}, fires=False) for name in FAULTS]
+    cases += [case(name, "faulty", fault, fires=True) for name, fault in FAULTS.items()]
+    cases.append(case("ConvoyComponentMissing", "hanging", HANGING, fires=True))
+    file = tmp_path / "alerts.yml"
+    file.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": cases}))
+    promtool("test", "rules", str(file))
+
+
+def case(alert: str, kind: str, fault: Mapping[str, str], *, fires: bool) -> dict[str, object]:
+    """A test for promtool: whether an alert fires, 45 minutes after its fault has begun."""
+    # promtool compares whole alerts; of these only their number matters.
+    query = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}})'
+    samples = [{"labels": "{}", "value": 1}] if fires else []
+    series = [{"series": name, "values": values} for name, values in {**HEALTHY, **fault}.items()]
+    return {
+        "name": f"{alert}: {kind}",
+        "interval": "1m",
+        "input_series": series,
+        "promql_expr_test": [{"expr": query, "eval_time": "45m", "exp_samples": samples}],
+    }

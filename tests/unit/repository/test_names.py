@@ -1,0 +1,34 @@
+"""How the source names things: one name has one meaning, and first lines say what is there."""
+
+import ast
+from collections import defaultdict
+from collections.abc import Iterator
+
+from tests.support.pages import ROOT
+
+
+def modules() -> Iterator[tuple[str, ast.Module]]:
+    for folder in ("schemas", "workers", "orchestrator"):
+        for path in (ROOT / folder).rglob("*.py"):
+            yield str(path.relative_to(ROOT)), ast.parse(path.read_text())
+
+
+def test_no_two_public_classes_have_one_name() -> None:
+    found: dict[str, list[str]] = defaultdict(list)
+    for name, tree in modules():
+        for node in tree.body:
+            if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
+                found[node.name].append(name)
+    assert {name: places for name, places in found.items() if len(places) > 1} == {}
+
+
+def test_first_lines_say_what_a_thing_is() -> None:
+    """And not what it isn't, or where else to look."""
+    empty = [
+        (name, getattr(node, "name", ""))
+        for name, tree in modules()
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
+        and (ast.get_docstring(node) or "").startswith(("Reads nothing", "Writes nothing", "See `"))
+    ]
+    assert empty == []

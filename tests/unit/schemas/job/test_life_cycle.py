@@ -1,0 +1,53 @@
+"""The picture in `docs/job-life-cycle.md` shows the table of a task's life as it is.
+
+`python -m tests.unit.test_job_life_cycle` draws it anew.
+"""
+
+import re
+
+from codeconvoy.schemas.job.state import TRANSITIONS, Happening, TaskStatus
+from tests.support.pages import ROOT
+
+PAGE = ROOT / "docs" / "job-life-cycle.md"
+_PICTURE = re.compile(r"```mermaid\n.*?```", re.DOTALL)
+OPEN = [status for status in TaskStatus if status.is_open]
+
+
+def picture() -> str:
+    """Draw the table. What can happen to every open task is one arrow."""
+    always = {
+        happening: to
+        for happening in Happening
+        if len({TRANSITIONS.get((status, happening)) for status in OPEN}) == 1
+        and (to := TRANSITIONS.get((OPEN[0], happening))) is not None
+    }
+    arrows = ["    state open {", f"        [*] --> {TaskStatus.DISPATCHED}"]
+    arrows += [
+        f"        {before} --> {after}: {happening}"
+        for (before, happening), after in TRANSITIONS.items()
+        if before.is_open and happening not in always
+    ]
+    arrows += ["    }", "    [*] --> open"]
+    arrows += [f"    open --> {to}: {happening}" for happening, to in always.items()]
+    arrows += [
+        f"    {before} --> {after}: {happening}"
+        for (before, happening), after in TRANSITIONS.items()
+        if not before.is_open
+    ]
+    arrows += [f"    {status} --> [*]" for status in TaskStatus if not status.is_open]
+    return "```mermaid\nstateDiagram-v2\n" + "\n".join(arrows) + "\n```"
+
+
+def test_the_picture_shows_the_table_as_it_is() -> None:
+    assert _PICTURE.findall(PAGE.read_text()) == [picture()]
+
+
+def test_every_open_task_has_a_deadline_that_takes_it_on_and_every_answer_ends_its_round() -> None:
+    late = {status for status, happening in TRANSITIONS if happening is Happening.LATE}
+    assert late == set(OPEN) - {TaskStatus.WAITING}  # that wait ends with the rounds of other tasks
+    for answer in (Happening.LANDED, Happening.AGAIN, Happening.ASK, Happening.FAIL, Happening.CANCEL):
+        assert all((status, answer) in TRANSITIONS for status in OPEN)
+
+
+if __name__ == "__main__":
+    PAGE.write_text(_PICTURE.sub(lambda _: picture(), PAGE.read_text()))

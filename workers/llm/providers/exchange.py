@@ -1,0 +1,296 @@
+"""Sends one request to a model API through its SDK, and reads the JSON documents of the reply.
+
+Compatible servers stream where they were asked not to, and the other way round, so what comes decides:
+server-sent events, or one document. The SDK does what comes before the reply: connections, keys, errors.
+Its own reading of streams hides their end ([DONE]), which some servers have instead of a finish reason.
+"""
+
+import asyncio
+import json
+import math
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, replace
+from enum import Enum
+from types import ModuleType
+from typing import Any, Protocol
+
+import httpx2
+
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Failure,
+    Reply,
+    Stop,
+    host_of,
+    input_tokens,
+    reply_of,
+)
+from codeconvoy.workers.llm.providers.dialect import STREAM, WHOLE, explained, is_limit_too_high, refusals
+from codeconvoy.workers.llm.providers.finish_reasons import Finish, stop_for
+from codeconvoy.workers.llm.providers.http_errors import (
+    MAX_REASON_CHARS,
+    drain,
+    failure_of,
+    said_failure,
+    shape_of,
+    timeout_of,
+)
+from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens
+
+Document = dict[str, Any]
+DONE: Document = {}
+"""The end of a chat stream."""
+UNNAMED = 2
+"""Streams without a finish reason, after which a server is taken to have none."""
+_CHARS_PER_TOKEN = 3
+_NOT_THE_REQUEST = (Failure.KEY, Failure.QUOTA, Failure.RATE_LIMITED)
+_EVENT_FIELDS = (b"", b"id", b"retry")
+_REQUEST_IDS = ("x-request-id", "request-id")
+
+
+class End(Enum):
+    """How the documents of a reply ended."""
+
+    WHOLE = "whole"
+    """There was one, which is all."""
+    CLOSED = "closed"
+    """With the API's last event."""
+    CUT = "cut"
+
+
+@dataclass(slots=True)
+class PartialReply:
+    """The part of a reply that has been received."""
+
+    text: str = ""
+    finish_reason: str = ""
+    """As the server wrote it; empty: not yet, or never."""
+    is_refusal: bool = False
+    calls_tools: bool = False
+    usage: tuple[object, object, object] | None = None
+    """Arguments of `reply_of`."""
+    tokens_written: int = 0
+    surcharges: Surcharges = NO_SURCHARGES
+    streamed_chars: int = 0
+    """Of all output in the events so far, with reasoning and the arguments of tools."""
+
+    def as_reply(self, provider: str, request: Call, stop: Stop, request_id: str = "") -> Reply:
+        """Return what has been received as a reply. A usage that is missing or impossible is estimated."""
+        reply = reply_of(provider, request, self.text, stop, self.usage, request_id, self.tokens_written)
+        written_1h = min(self.surcharges.written_1h, reply.tokens_written)
+        return replace(reply, surcharges=replace(self.surcharges, written_1h=written_1h))
+
+
+class ReplyReader(Protocol):
+    """Puts a reply together, by the shapes of one API."""
+
+    finish: Finish
+    partial: PartialReply
+
+    def add(self, document: Document) -> bool:
+        """Take an event of a stream, or a whole reply; True: it was the last one."""
+        ...
+
+
+@dataclass(slots=True)
+class Server:
+    """A model API at an address."""
+
+    name: str
+    """For errors: the provider, and the address if it is not the vendor's."""
+    provider: str
+    sdk: ModuleType
+    key: str
+    idle_seconds: float
+    _names_reasons: bool = False
+    """A stream of it had a finish reason."""
+    _unnamed: int = 0
+    """Streams without one until then."""
+
+    async def ask(
+        self,
+        create: Callable[..., AbstractAsyncContextManager[Any]],
+        request: Call,
+        sent: Document,
+        used: Collection[str],
+        reader: ReplyReader,
+    ) -> Reply:
+        """Make one HTTP request.
+
+        Args:
+            create: the SDK's method, `with_streaming_response`.
+            request: what is asked.
+            sent: the arguments of `create`, the same in the API's words.
+            used: the features of the API that these need (see `dialect`).
+            reader: a new one.
+
+        Raises:
+            CallFailed: there is no reply, or not a whole one. `refused` holds the features that the server
+                does not take.
+        """
+        timeout = timeout_of(stream=STREAM in used, idle_seconds=self.idle_seconds)
+        try:
+            async with asyncio.timeout(request.deadline_seconds):
+                async with create(**sent, timeout=timeout) as response:
+                    with shape_of(self.name):
+                        end = await self._read(request, response.http_response, reader)
+                        return self._reply(request, reader, end, response.headers)
+        except TimeoutError as error:
+            reason = f"{self.name}: no reply within {request.deadline_seconds:.0f} s"
+            raise CallFailed(Failure.TIMEOUT, reason) from error
+        except CallFailed as failed:
+            note_refusals(failed, used)
+            raise
+        except (self.sdk.APIError, httpx2.HTTPError, ValueError) as error:
+            met = failure_of(self.name, self.sdk, error, self.key)
+            note_refusals(met, used)
+            raise met from error
+
+    async def _read(self, request: Call, response: httpx2.Response, reader: ReplyReader) -> End:
+        """Read to the end of the reply. What comes, or is missing, after its finish reason doesn't matter."""
+        try:
+            async for document, is_whole in documents(response.aiter_bytes()):
+                if (error := error_in(document)) is not None:
+                    raise with_usage(said_failure(self.name, error, self.key), request, reader, document)
+                is_last = document is DONE or reader.add(document)
+                if is_whole:
+                    if reader.partial == PartialReply():
+                        raise self._no_answer(document)
+                    return End.WHOLE
+                if is_last:
+                    await drain(response)
+                    return End.CLOSED
+        except httpx2.TransportError as error:
+            if reader.partial.finish_reason:
+                return End.CUT
+            if isinstance(error, httpx2.TimeoutException) or not response.num_bytes_downloaded:
+                raise
+            reason = f"{self.name}: the connection was cut in the middle of the reply"
+            raise CallFailed(Failure.INTERRUPTED, reason) from error
+        return End.CUT
+
+    def _no_answer(self, document: Document) -> CallFailed:
+        """The failure of a document that holds something else; perhaps an error in a form of its own."""
+        text = explained(document).replace(self.key or "[key]", "[key]")[:MAX_REASON_CHARS]
+        reason = f"{self.name}: the reply holds no answer{f': {text}' if text else '. Check base_url'}"
+        return CallFailed(Failure.GARBLED, reason)
+
+    def _reply(self, request: Call, reader: ReplyReader, end: End, headers: httpx2.Headers) -> Reply:
+        partial = reader.partial
+        stop = stop_for(reader.finish, partial.finish_reason, self.name) if partial.finish_reason else None
+        self._names_reasons |= stop is not None and end is not End.WHOLE
+        request_id = next((headers[name] for name in _REQUEST_IDS if name in headers), "")
+        reply = partial.as_reply(self.provider, request, stop or Stop.FINISHED, request_id)
+        if stop is None:
+            reply = self._without_reason(request, reply, end)
+        if partial.is_refusal or partial.calls_tools:
+            reply = replace(reply, stop=Stop.REFUSED if partial.is_refusal else Stop.TOOLS)
+        return reply
+
+    def _without_reason(self, request: Call, reply: Reply, end: End) -> Reply:
+        """The reply, if it is complete without a finish reason.
+
+        A whole one is, below its limit. The end of a stream proves nothing: llama-cpp-python also writes
+        [DONE] when it drops a reply for the next request. So from a server that never names a reason whole
+        replies are asked for, if it can do that.
+        """
+        if end is End.CUT or (end is End.CLOSED and not {STREAM, WHOLE} & request.left_out):
+            self._unnamed += end is End.CLOSED
+            never = self._unnamed >= UNNAMED and not self._names_reasons
+            reason = f"{self.name}: the server ended the stream without a finish reason"
+            raise CallFailed(Failure.INTERRUPTED, reason, refused=frozenset((STREAM,) if never else ()))
+        is_short = reply.usage.tokens_out < request.max_output_tokens
+        return reply if is_short else replace(reply, stop=Stop.TRUNCATED)
+
+
+def error_in(document: object) -> object:
+    """Return the error that a document of a reply reports; None if it is none. Servers have several forms.
+
+    Raises:
+        TypeError: it is no document of any API.
+    """
+    if not isinstance(document, dict):
+        raise TypeError(f"a {type(document).__name__} instead of an object")
+    inner = document.get("response")
+    error = document.get("error") or (inner.get("error") if isinstance(inner, dict) else None)
+    if error or "error" in (document.get("type"), document.get("object")):
+        return error or document
+    return None
+
+
+def with_usage(failed: CallFailed, request: Call, reader: ReplyReader, last: Document) -> CallFailed:
+    """Add to the error that ended a reply what is billed: the usage that was reported, and the output seen.
+
+    With neither, the server has refused the request, which costs nothing.
+    """
+    if isinstance(response := last.get("response"), dict):  # OpenAI's failed response may hold the usage
+        reader.add({"output": [], "usage": response.get("usage")})
+    partial = reader.partial
+    seen = math.ceil(partial.streamed_chars / _CHARS_PER_TOKEN)
+    into, cached, out = partial.usage or (None, 0, None)
+    reply = replace(partial, usage=(into, cached, out or seen)).as_reply("", request, Stop.FINISHED)
+    failed.billed = reply.tokens
+    if reply.usage_estimated:
+        failed.billed = Tokens(input_tokens(request) if seen else 0, 0, seen)
+    failed.is_billed_estimated = bool(seen) and (reply.usage_estimated or not out)
+    return failed
+
+
+def note_refusals(failed: CallFailed, used: Collection[str]) -> None:
+    """Note which features of a request its server refuses, if the error is about the request."""
+    if failed.failure not in _NOT_THE_REQUEST:
+        failed.refused |= refusals(failed.body, used)
+    if failed.failure is Failure.REJECTED and is_limit_too_high(failed.body):
+        failed.reason += ". Lower the role's option max_output_tokens"
+
+
+def server_name(provider: str, base_url: str, vendors: str) -> str:
+    """Return the name of a server for errors: many are compatible with one provider."""
+    return provider if base_url == vendors else f"{provider} ({host_of(base_url)})"
+
+
+def taken(request: Call, **fields: object) -> dict[str, Any]:
+    """Return the fields that have a value, and that the server takes."""
+    return {k: v for k, v in fields.items() if v is not None and k not in request.left_out}
+
+
+async def documents(chunks: AsyncIterator[bytes]) -> AsyncIterator[tuple[Document, bool]]:
+    """Yield the JSON documents of a reply, with whether it is a whole one instead of a stream.
+
+    Raises:
+        ValueError: the reply is not JSON.
+    """
+    data, others, is_stream, event = b"", list[bytes](), False, b""
+    async for line in _lines(chunks):
+        field, _, value = line.partition(b":")
+        if field == b"data":
+            is_stream, data = True, data + value.strip()
+            if data == b"[DONE]":
+                yield DONE, False
+                return
+            try:
+                document = json.loads(data)
+            except ValueError:
+                continue  # The rest may be in the next line.
+            data = b""
+            yield {"error": document} if event == b"error" else document, False
+        elif not line and data:
+            raise ValueError("an event of the stream is not JSON")
+        elif field == b"event":
+            event = value.strip()
+        elif field not in _EVENT_FIELDS:
+            others.append(line)
+    if others and not is_stream:
+        yield json.loads(b"\n".join(others)), True
+
+
+async def _lines(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Lines without their ends; not those of `str.splitlines`, which JSON texts may hold."""
+    rest = b""
+    async for chunk in chunks:
+        *lines, rest = (rest + chunk).split(b"\n")
+        for line in lines:
+            yield line.rstrip(b"\r")
+    yield rest

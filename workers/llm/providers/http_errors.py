@@ -1,0 +1,271 @@
+"""Classifies the HTTP errors of model APIs.
+
+Both SDKs raise errors of the same shape, generated from one template: a status, headers and a
+body. They are told apart here by their attributes, so that one table serves both. A stream can
+fail after its status 200: then the code that the error event names decides.
+"""
+
+import asyncio
+import email.utils
+import re
+import time
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from types import ModuleType
+from typing import cast
+
+import httpx2
+
+from codeconvoy.workers.llm.provider import FINAL, CallFailed, Failure
+from codeconvoy.workers.llm.providers.dialect import explained
+
+CONNECT_SECONDS = 10.0
+DRAIN_SECONDS = 0.1
+MAX_REASON_CHARS = 300
+MAX_CAUSES = 10
+NEVER_SENT = frozenset(("ConnectError", "ConnectTimeout", "ProxyError"))
+"""Causes of a failed connection, by the HTTP client's names: there was none to send a request over."""
+
+_BY_STATUS = {
+    401: Failure.KEY,
+    402: Failure.QUOTA,
+    403: Failure.KEY,
+    408: Failure.TIMEOUT,
+    409: Failure.SERVER,
+    425: Failure.SERVER,
+    429: Failure.RATE_LIMITED,
+    503: Failure.OVERLOADED,
+    529: Failure.OVERLOADED,
+}
+_BY_CODE = {
+    "authentication_error": Failure.KEY,
+    "invalid_api_key": Failure.KEY,
+    "permission_error": Failure.KEY,
+    "context_length_exceeded": Failure.REJECTED,
+    "invalid_prompt": Failure.REJECTED,
+    "invalid_request_error": Failure.REJECTED,
+    "model_not_found": Failure.REJECTED,
+    "not_found_error": Failure.REJECTED,
+    "request_too_large": Failure.REJECTED,
+    "rate_limit_error": Failure.RATE_LIMITED,
+    "rate_limit_exceeded": Failure.RATE_LIMITED,
+    "slow_down": Failure.RATE_LIMITED,
+    "server_is_overloaded": Failure.OVERLOADED,
+    "overloaded_error": Failure.OVERLOADED,
+    "timeout_error": Failure.TIMEOUT,
+    "api_error": Failure.SERVER,
+    "server_error": Failure.SERVER,
+    "internal_server_error": Failure.SERVER,
+    "service_unavailable": Failure.OVERLOADED,
+}
+"""What an error in a reply with status 200 stands for. After any other the reply is only not complete."""
+
+_QUOTA_CODE = re.compile(
+    r"billing_(error|not_active|hard_limit_reached)|insufficient_quota|credit_balance_exhausted|budget_exceeded"
+    r"|usage_(not_included|limit_reached)|\w*spend_limit_\w+"
+)
+_QUOTA_MESSAGE = re.compile(
+    r"reached your (specified|API usage limits)|credit balance is too low", re.IGNORECASE
+)
+_RETRY_DELAY = re.compile(
+    r"(?:'retryDelay': '|try again in ?)(?:(\d{1,4})m)?(\d{1,6}(?:\.\d+)?) ?(ms|s)", re.IGNORECASE
+)
+"""Gemini names the pause in its error instead of a header, and so does OpenAI inside a stream."""
+_CONFLICTS = (400, 423)
+"""Further statuses of servers that are busy with another request."""
+_REQUEST = r"(\w+ )?(request|generation|completion|prediction|inference)s?"
+_NUMBER_AT_ONCE = re.compile(r"\bconcurren\w*\D{0,30}\b([1-9]\d{0,3})\b", re.IGNORECASE)
+_ONE_AT_ONCE = re.compile(
+    rf"\b(one|1|single) {_REQUEST} (at (a|the same) time|at once)"
+    rf"|\b(another|other|previous|a) {_REQUEST} (is|was) (\w+ )?(run|process|in progress|active|pending)"
+    r"|\b(already|currently|still|busy) (generating|processing|running|handling)"
+    r"|\bmodel is busy\b|\bno (\w+ )?slots?\b|\bslots? (is |are )?(\w+ )?(busy|unavailable)",
+    re.IGNORECASE,
+)
+_AT_ONCE = re.compile(r"\bconcurren|\bparallel requests|\bsimultaneous", re.IGNORECASE)
+
+
+def timeout_of(*, stream: bool, idle_seconds: float) -> httpx2.Timeout:
+    """The limits of a connection; the call's own deadline is over all of them."""
+    return httpx2.Timeout(None, connect=CONNECT_SECONDS, read=idle_seconds if stream else None)
+
+
+def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> CallFailed:
+    """What an error of an SDK, or of the HTTP client below it, means.
+
+    Args:
+        provider: named in the reason.
+        sdk: the module whose errors these are.
+        error: what was raised.
+        key: the secret that was sent: it is struck out of what the server said.
+    """
+    if isinstance(error, sdk.APIStatusError):
+        response = error.response
+        return status_failure(provider, error.status_code, response.headers, error.body, key)
+    if isinstance(error, sdk.APIConnectionError | httpx2.HTTPError):
+        is_timeout = isinstance(error, sdk.APITimeoutError | httpx2.TimeoutException)
+        return connection_failure(provider, error, is_timeout=is_timeout)
+    reason = f"{provider}: the reply is not the JSON of its API. Check base_url"
+    return CallFailed(Failure.GARBLED, reason)
+
+
+def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> CallFailed:
+    """The failure that an error of the connection to a server stands for."""
+    is_sent = NEVER_SENT.isdisjoint(type(one).__name__ for one in (error, error.__cause__))
+    if is_timeout:
+        reason = f"{provider}: the connection timed out, or stood still for too long"
+        return CallFailed(Failure.TIMEOUT, reason, is_sent=is_sent)
+    reason = f"{provider}: the connection failed: {_cause(error)}"
+    return CallFailed(Failure.CONNECTION, reason, is_sent=is_sent)
+
+
+def _cause(error: BaseException) -> str:
+    """The operating system's reason for a failed connection, such as `connection refused`."""
+    cause, last = error, error
+    for _ in range(MAX_CAUSES):
+        if isinstance(cause, OSError) and cause.strerror:
+            return cause.strerror.lower()
+        following = cause.__cause__ or cause.__context__
+        if following is None:
+            break
+        last, cause = cause, following
+    return (str(error.__cause__ or last) or type(error).__name__)[:MAX_REASON_CHARS].rstrip(".").lower()
+
+
+def status_failure(
+    provider: str, status: int, headers: Mapping[str, str], body: object, key: str
+) -> CallFailed:
+    """The failure that an error status stands for.
+
+    Args:
+        provider: named in the reason.
+        status: the HTTP status.
+        headers: of the response, by lower-case name.
+        body: the `error` object of the reply, as the SDK decoded it.
+        key: the secret that was sent: it is struck out of what the server said.
+    """
+    if status < 400:
+        return said_failure(provider, body, key)
+    code, message = _said(body)
+    failure = _BY_STATUS.get(status, Failure.SERVER if status >= 500 else Failure.REJECTED)
+    if _is_quota(body):
+        failure = Failure.QUOTA
+    details = str(body)
+    if status == 400 and "API_KEY_INVALID" in details:  # Gemini's 401
+        failure = Failure.KEY
+    at_once = requests_at_once(message) if failure not in FINAL or status in _CONFLICTS else None
+    if at_once is not None:
+        failure = Failure.RATE_LIMITED
+    reason = _reason(provider, failure, f"HTTP {status}", message, key)
+    if status == 404:
+        reason = f"{reason.rstrip('.')}. Check the role's model and base_url"
+    pause = retry_after(headers, time.time())
+    failed = CallFailed(
+        failure,
+        reason,
+        status=status,
+        code=code,
+        retry_after=_pause_in(details) if pause is None else pause,
+        body=body,
+        at_once=at_once or 0,
+    )
+    failed.retryable &= headers.get("x-should-retry") != "false"
+    return failed
+
+
+def _is_quota(body: object) -> bool:
+    """Whether an error means that the account is empty. Vendors send that as 429 and as 400, too."""
+    error = body.get("error", body) if isinstance(body, dict) else body
+    codes = []
+    if isinstance(error, dict):
+        details = error.get("details")
+        codes = [
+            error.get("code"),
+            error.get("type"),
+            isinstance(details, dict) and details.get("error_code"),
+        ]
+    return any(_QUOTA_CODE.fullmatch(str(code)) for code in codes) or bool(
+        _QUOTA_MESSAGE.search(_said(body)[1])
+    )
+
+
+def _pause_in(error: str) -> float | None:
+    """Return the seconds that the text of an error asks to wait."""
+    if (found := _RETRY_DELAY.search(error)) is None:
+        return None
+    minutes, number, unit = found.groups()
+    return 60 * int(minutes or 0) + float(number) / (1000 if unit.lower() == "ms" else 1)
+
+
+def requests_at_once(message: str) -> int | None:
+    """Return how many requests a server takes at a time, if it refused one more.
+
+    0 if it names no number, and None if the error is another one.
+    """
+    if found := _NUMBER_AT_ONCE.search(message):
+        return int(found[1])
+    if _ONE_AT_ONCE.search(message):
+        return 1
+    return 0 if _AT_ONCE.search(message) else None
+
+
+def said_failure(provider: str, body: object, key: str) -> CallFailed:
+    """The failure that an error object within a reply stands for."""
+    code, message = _said(body)
+    failure = _BY_CODE.get(code, Failure.INTERRUPTED)
+    if code.isdecimal() and 400 <= int(code) < 600:  # some servers put their status there
+        failure = _BY_STATUS.get(int(code), Failure.SERVER if int(code) >= 500 else Failure.REJECTED)
+    if _is_quota(body):
+        failure = Failure.QUOTA
+    reason = _reason(provider, failure, code or "no code", message, key)
+    return CallFailed(failure, reason, retry_after=_pause_in(message), body=body)
+
+
+async def drain(response: httpx2.Response) -> None:
+    """Read what comes after the API's last event, which is nothing or little: so that the connection can
+    be used again. The reply is whole, so it does not matter how this ends."""
+    with suppress(TimeoutError, httpx2.HTTPError, httpx2.StreamError):
+        async with asyncio.timeout(DRAIN_SECONDS):
+            async for _ in cast(AsyncIterator[bytes], response.stream):
+                pass
+
+
+@contextmanager
+def shape_of(provider: str) -> Iterator[None]:
+    """Reads a reply. The SDKs do not check shapes, so a wrong one shows while it is read."""
+    try:
+        yield
+    except (AttributeError, TypeError, LookupError, RecursionError) as error:
+        reason = f"{provider}: the reply has not the API's shape: {error}"
+        raise CallFailed(Failure.GARBLED, reason[:MAX_REASON_CHARS]) from error
+
+
+def _reason(provider: str, failure: Failure, code: str, message: str, key: str) -> str:
+    if failure is Failure.KEY:
+        # Servers repeat part of the key in this message, so it is not repeated here.
+        return f"{provider}: the key is not accepted ({code}). Check the key of this provider"
+    said = f"({code}): {message}"
+    said = said.replace(key, "[key]") if key else said
+    if failure is Failure.QUOTA:
+        return f"{provider}: the account has no credit or quota left {said[:MAX_REASON_CHARS]}"
+    return f"{provider}: {failure.value.replace('_', ' ')} {said[:MAX_REASON_CHARS]}"
+
+
+def _said(body: object) -> tuple[str, str]:
+    """Code (or type) and message of an error body: OpenAI's is the inner object, Anthropic's the outer."""
+    inner = body.get("error", body) if isinstance(body, dict) else body
+    code = (inner.get("code") or inner.get("type") or "") if isinstance(inner, dict) else ""
+    return str(code)[:MAX_REASON_CHARS], explained(inner) or "no reason given"
+
+
+def retry_after(headers: Mapping[str, str], now: float) -> float | None:
+    """Seconds to wait, from `retry-after-ms` or `Retry-After` (RFC 9110: seconds or a date)."""
+    for name, unit in (("retry-after-ms", 0.001), ("retry-after", 1.0)):
+        try:
+            return max(0.0, float(headers[name]) * unit)
+        except (KeyError, ValueError):
+            continue
+    try:
+        return max(0.0, email.utils.parsedate_to_datetime(headers["retry-after"]).timestamp() - now)
+    except (KeyError, ValueError):
+        return None

@@ -1,0 +1,130 @@
+"""Calls OpenAI's Responses API, or the Chat Completions API that others speak too.
+
+The SDK is imported when the first provider is made: it takes most of a second. Its own retries are off, so
+that one call is one HTTP request. Replies are streamed, if the server can do that, so that a silent one is
+noticed long before the deadline.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
+
+from typing_extensions import override
+
+from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Message, Provider, Reply
+from codeconvoy.workers.llm.providers.certificates import trusted
+from codeconvoy.workers.llm.providers.dialect import DEVELOPER, LIMITS, STREAM, SYSTEM, WHOLE
+from codeconvoy.workers.llm.providers.exchange import Server, server_name, taken
+from codeconvoy.workers.llm.providers.replies import Completion, Response
+from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
+
+API = "https://api.openai.com/v1"
+_SCHEMA_NAME = "answer"
+
+
+class OpenAIProvider(Provider):
+    """Calls a server that speaks one of OpenAI's two APIs."""
+
+    name = "openai"
+
+    def __init__(
+        self,
+        key: str,
+        *,
+        base_url: str = API,
+        api: Literal["responses", "chat"] = "responses",
+        idle_seconds: float = IDLE_SECONDS,
+        headers: Mapping[str, str] | None = None,
+    ) -> None:
+        """Nothing is sent before the first call.
+
+        Args:
+            key: the secret; servers of one's own may take any.
+            base_url: with the version, without a slash at the end.
+            api: `responses` for OpenAI's own, `chat` for compatible servers.
+            idle_seconds: a stream that is silent for longer is given up.
+            headers: sent instead of the header with the key (see `access_of`).
+        """
+        import openai
+
+        self._api = api
+        access = ServerAccess(base_url, key, headers or key_headers(self.name, key or "none"))
+        http = openai.DefaultAsyncHttpxClient(
+            verify=trusted(), event_hooks={"request": [access.authenticate]}
+        )
+        self._client = openai.AsyncOpenAI(
+            api_key=key or "none", base_url=base_url, max_retries=0, http_client=http
+        )
+        name = server_name(self.name, base_url, API)
+        self._server = Server(name, self.name, openai, key, idle_seconds)
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        if self._api == "responses":
+            sent, create = responses_body(request), self._client.responses.with_streaming_response.create
+            return await self._server.ask(create, request, sent, features(request, sent), Response())
+        sent, create_chat = chat_body(request), self._client.chat.completions.with_streaming_response.create
+        return await self._server.ask(create_chat, request, sent, features(request, sent), Completion())
+
+    @override
+    async def close(self) -> None:
+        await self._client.close()
+
+
+def responses_body(request: Call) -> dict[str, Any]:
+    """Return the arguments of a request to the Responses API."""
+    form = {"type": "json_schema", "name": _SCHEMA_NAME, "schema": request.json_schema, "strict": True}
+    return {
+        "model": request.model,
+        "instructions": request.system,
+        "input": [{"role": m.role, "content": m.content} for m in request.messages],
+        "max_output_tokens": request.max_output_tokens,
+        **taken(
+            request,
+            store=False,
+            temperature=request.temperature,
+            text=None if request.json_schema is None else {"format": form},
+            stream=True,
+        ),
+    }
+
+
+def chat_body(request: Call) -> dict[str, Any]:
+    """Return the arguments of a request to the Chat Completions API."""
+    form = {"name": _SCHEMA_NAME, "schema": request.json_schema, "strict": True}
+    limit = next((name for name in LIMITS if name not in request.left_out), None)
+    return {
+        "model": request.model,
+        "messages": _turns(request),
+        **({limit: request.max_output_tokens} if limit else {}),
+        **taken(
+            request,
+            temperature=request.temperature,
+            seed=request.seed,
+            response_format=None
+            if request.json_schema is None
+            else {"type": "json_schema", "json_schema": form},
+            stream=True,
+            stream_options=None if STREAM in request.left_out else {"include_usage": True},
+        ),
+    }
+
+
+def _turns(request: Call) -> Sequence[dict[str, str]]:
+    """The messages, with the system text in a role that the server knows."""
+    roles = {SYSTEM: "system", DEVELOPER: "developer"}
+    role = next((name for feature, name in roles.items() if feature not in request.left_out), "user")
+    turns: list[dict[str, str]] = []
+    for message in (Message(role, request.system), *request.messages):
+        if turns and turns[-1]["role"] == message.role:
+            # The templates of many models want the roles to alternate.
+            turns[-1]["content"] += f"\n\n{message.content}"
+        else:
+            turns.append({"role": message.role, "content": message.content})
+    return turns
+
+
+def features(request: Call, sent: dict[str, Any]) -> frozenset[str]:
+    """Return the features of the API that a request needs, by their names in `dialect`."""
+    first = sent["messages"][0]["role"] if "messages" in sent else ""
+    role = {"system": SYSTEM, "developer": DEVELOPER}.get(first)
+    return frozenset({*sent, STREAM if "stream" in sent else WHOLE, *([role] if role else [])})

@@ -1,0 +1,190 @@
+"""The circuit breaker of a model, shared by the fleet.
+
+CLOSED: calls go through. After `threshold` failures in a row it is OPEN: no call is made for
+`open_seconds`. Then it is HALF_OPEN: one call, of the whole fleet, is let through as a probe; its
+outcome closes the breaker, or opens it again. A probe whose process died is given up after the
+probe's own deadline. (M. Nygard, Release It!, 2007.)
+"""
+
+import asyncio
+from dataclasses import dataclass
+from enum import StrEnum
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
+from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.redact import BY_SHAPE, Redactor
+
+FAILURES = 3
+OPEN_SECONDS = 30.0
+PROBE_SECONDS = 120.0
+"""After this time another call may probe: a call may last an hour, and its worker may have died."""
+
+
+class Circuit(StrEnum):
+    """What a breaker lets through."""
+
+    CLOSED = "closed"
+    OPEN = "open"
+    HALF_OPEN = "half_open"
+
+
+class BreakerState(msgspec.Struct, frozen=True, array_like=True):
+    """A breaker. Times are seconds of the cell's clock."""
+
+    failures: int = 0
+    """In a row."""
+    opened_at: float | None = None
+    probe_until: float = 0.0
+    """A probe is on its way, and counts as lost after this."""
+    cause: str = ""
+    """Of the last call, if it failed; also if that says nothing about the service."""
+
+
+@dataclass(frozen=True, slots=True)
+class BreakerLimits:
+    """When a breaker opens, and for how long."""
+
+    threshold: int = FAILURES
+    open_seconds: float = OPEN_SECONDS
+
+
+class CircuitOpen(ModelUnavailable):
+    """No call was made: the model's breaker is open. The task waits, without using up an attempt."""
+
+    def __init__(self, name: str, seconds: float, state: BreakerState) -> None:
+        reason = f"no calls for {max(0.0, seconds):.0f} s more: {failures_of(state)}"
+        super().__init__(name, reason, "Wait, or see the status of its provider")
+
+
+def failures_of(state: BreakerState) -> str:
+    """Return what has failed, and how often in a row."""
+    cause = state.cause or "its calls failed"
+    return f"{cause}, {state.failures} times in a row" if state.failures > 1 else cause
+
+
+_SERVICE = frozenset((Failure.OVERLOADED, Failure.SERVER, Failure.TIMEOUT, Failure.CONNECTION))
+"""Failures that may end while the fleet waits. A rate limit is the limiter's, a key nobody's; a server
+whose replies can't be read has to be set up in another way, which no waiting does."""
+MAX_CAUSE_CHARS = 200
+
+
+def circuit(state: BreakerState | None, now: float, limits: BreakerLimits) -> Circuit:
+    """What the breaker is now."""
+    if state is None or state.opened_at is None:
+        return Circuit.CLOSED
+    if now < state.opened_at + limits.open_seconds:
+        return Circuit.OPEN
+    return Circuit.HALF_OPEN
+
+
+def admit(
+    state: BreakerState | None, now: float, limits: BreakerLimits, deadline: float
+) -> tuple[BreakerState, float]:
+    """Ask to make a call that lasts at most `deadline` seconds: the new state, and the seconds to wait
+    (0: go)."""
+    state = state or BreakerState()
+    match circuit(state, now, limits):
+        case Circuit.CLOSED:
+            return state, 0.0
+        case Circuit.OPEN:
+            assert state.opened_at is not None, "it is open"
+            return state, state.opened_at + limits.open_seconds - now
+        case Circuit.HALF_OPEN:
+            if now < state.probe_until:
+                return state, state.probe_until - now
+            return msgspec.structs.replace(state, probe_until=now + min(deadline, PROBE_SECONDS)), 0.0
+
+
+def noted(
+    state: BreakerState | None,
+    now: float,
+    limits: BreakerLimits,
+    *,
+    failed: bool,
+    began: float,
+    cause: str = "",
+) -> tuple[BreakerState, None]:
+    """The state after the outcome of a call that `began` then; `failed`: of its service."""
+    state = state or BreakerState()
+    if _is_late(state, began):
+        return state, None
+    if not failed:
+        return BreakerState(cause=cause), None
+    failures = state.failures + 1
+    opened = now if failures >= limits.threshold or state.opened_at is not None else None
+    return BreakerState(failures, opened, cause=cause), None
+
+
+def given_back(state: BreakerState | None, began: float) -> BreakerState:
+    """The state after a call that `began` then was cancelled."""
+    state = state or BreakerState()
+    return state if _is_late(state, began) else msgspec.structs.replace(state, probe_until=0.0)
+
+
+def _is_late(state: BreakerState, began: float) -> bool:
+    """Whether a call began before the breaker opened. Its outcome says how the service was, not how it is:
+    a long reply that comes to its end in an outage is no sign of its end."""
+    return state.opened_at is not None and began <= state.opened_at
+
+
+class BreakingProvider(Provider):
+    """A provider behind a breaker."""
+
+    def __init__(
+        self,
+        provider: Provider,
+        name: str,
+        cells: Cells[BreakerState],
+        limits: BreakerLimits,
+        redact: Redactor = BY_SHAPE,
+    ) -> None:
+        """`name` is the cell's: one for each provider, server and model."""
+        self.name = provider.name
+        self._provider, self._cell, self._cells, self._limits = provider, name, cells, limits
+        self._redact = redact
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        """
+        Raises:
+            CircuitOpen: no call was made.
+            CallFailed: the call failed.
+        """
+        wait, began, state = await self._cells.change(
+            self._cell, lambda state, now: self._admitted(state, now, request.deadline_seconds)
+        )
+        if wait > 0:
+            raise CircuitOpen(self._cell, wait, state)
+        try:
+            reply = await self._provider.call(request)
+        except CallFailed as failed:
+            await self._note(began, failed)
+            raise
+        except (asyncio.CancelledError, Unavailable):
+            # Nobody learnt anything: another call may be the probe.
+            await self._cells.change(self._cell, lambda state, now: (given_back(state, began), None))
+            raise
+        await self._note(began, None)
+        return reply
+
+    def _admitted(
+        self, state: BreakerState | None, now: float, deadline: float
+    ) -> tuple[BreakerState, tuple[float, float, BreakerState]]:
+        after, wait = admit(state, now, self._limits, deadline)
+        return after, (wait, now, after)
+
+    async def _note(self, began: float, failed: CallFailed | None) -> None:
+        of_service = failed is not None and failed.failure in _SERVICE
+        cause = self._redact(failed.cause)[:MAX_CAUSE_CHARS] if failed else ""
+        await self._cells.change(
+            self._cell,
+            lambda state, now: noted(state, now, self._limits, failed=of_service, began=began, cause=cause),
+        )
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()

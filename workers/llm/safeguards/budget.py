@@ -1,0 +1,375 @@
+"""Holds the worst cost of a model call against its job's budget, and settles it afterwards.
+
+Outside of the retries, once a call: the worst case of all its attempts is held. If the budget has less, the
+call gets a lower output limit and fewer attempts (see `worst_case`). Inside of the retries, before the
+first request is sent: the call is written to the log, and the hold looked at once more. Afterwards: the
+hold is settled with what the attempts cost, and that is written too. An attempt whose outcome is not
+known counts in full.
+
+There is no budget of a process's own: without Redis or the log the task waits.
+"""
+
+import asyncio
+import logging
+import math
+import time
+import uuid
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.budget import Amounts, Assumed, Ledger, dollars, has_cap, of_budget
+from codeconvoy.schemas.errors import BusError, OverBudget, Unavailable
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.prices import Price, budget_price
+from codeconvoy.workers.llm.provider import (
+    Call,
+    CallFailed,
+    Meter,
+    Origin,
+    Provider,
+    Reply,
+    Stop,
+    fingerprint,
+)
+from codeconvoy.workers.llm.safeguards.budget_state import (
+    LEASE_SECONDS,
+    Admission,
+    BudgetState,
+    Need,
+    begin_reading,
+    confirm,
+    end_reading,
+    renew,
+    reserve,
+    settle,
+)
+from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
+from codeconvoy.workers.llm.safeguards.shared_state import Cells
+from codeconvoy.workers.llm.safeguards.worst_case import (
+    cost_of,
+    covers,
+    demand_of,
+    fitted,
+    worst_of,
+)
+from codeconvoy.workers.llm.usage import Tokens
+
+READING_SECONDS = 60.0
+"""So long one process may take to read a budget from the log before another one begins to."""
+LOOKS = 20
+LOOK_SECONDS = 0.1
+"""So often, and with such pauses, a call looks whether another one has read the budget."""
+WAIT_SECONDS = 3.0
+"""A call that others leave no room for looks again after this time: they may end at any moment."""
+_MAY_STILL_RUN = (408, 504, 524)
+"""Of a gateway that no longer waits for the model. Any other error status means that there was no reply, and
+nothing is charged."""
+
+logger = logging.getLogger(__name__)
+
+
+class BudgetLog(Protocol):
+    """The job's log, as far as budgets are concerned. Every call may raise Unavailable or BusError."""
+
+    async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
+        """Write a fact; when this returns it is on the log."""
+        ...
+
+    async def ledger(self, job_id: str) -> Ledger:
+        """What the log says, up to its end as it is now or later."""
+        ...
+
+
+class _NoLog(BudgetLog):
+    """The log of a process that has none: nothing is admitted there."""
+
+    @override
+    async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
+        raise _unknown()
+
+    @override
+    async def ledger(self, job_id: str) -> Ledger:
+        raise _unknown()
+
+
+NO_LOG: BudgetLog = _NoLog()
+
+
+@dataclass(frozen=True, slots=True)
+class Held:
+    """What is held for a call."""
+
+    origin: Origin
+    call_id: str
+    epoch: str
+    worst: Amounts
+
+
+class Budgets:
+    """The budgets of all jobs, for one process."""
+
+    def __init__(self, cells: Cells[BudgetState], log: BudgetLog, metrics: ModelMetrics) -> None:
+        self._cells, self._log, self._metrics = cells, log, metrics
+
+    async def hold(self, origin: Origin, worst: Amounts, need: Need | None = None) -> Held:
+        """Hold what a call may cost, or as much of it as the budget can spare.
+
+        Raises:
+            OverBudget: the budget does not leave as much, and never will.
+            Unavailable: other calls hold it just now, or the budget is not known.
+        """
+        call_id = uuid.uuid4().hex
+        for _ in range(LOOKS):
+            admission, state = await self._ask(origin, call_id, worst, need)
+            match admission:
+                case Admission.HELD:
+                    return Held(origin, call_id, state.epoch, state.held[call_id].worst)
+                case Admission.WAIT:
+                    self._metrics.budget.labels("waited").inc()
+                    reason = "calls in flight hold what is left of it"
+                    raise Unavailable("budget", reason, "Wait for them", retry_within=WAIT_SECONDS)
+                case Admission.REFUSED:
+                    self._metrics.budget.labels("refused").inc()
+                    raise OverBudget(_used_up(origin, state.spent, need.least if need else worst))
+                case Admission.LOST:
+                    await self._read(origin.job_id)
+                case Admission.READING:
+                    await asyncio.sleep(LOOK_SECONDS)
+        raise _unknown()
+
+    async def _ask(
+        self, origin: Origin, call_id: str, worst: Amounts, need: Need | None
+    ) -> tuple[Admission, BudgetState]:
+        def change(
+            state: BudgetState | None, now: float
+        ) -> tuple[BudgetState, tuple[Admission, BudgetState]]:
+            after, (admission, _, _) = reserve(state, now, origin.budget, call_id, worst, need)
+            return after, (admission, after)
+
+        try:
+            return await self._cells.change(origin.job_id, change)
+        except asyncio.CancelledError:
+            # Redis may have done it all the same.
+            await self.end(Held(origin, call_id, "", worst), Amounts(), is_told=False)
+            raise
+
+    async def begin(self, held: Held) -> None:
+        """Put a call on the log, before it is made.
+
+        Raises:
+            Unavailable: it must not be made.
+        """
+        origin = held.origin
+        fact = CallBegun(call_id=held.call_id, task_id=origin.task_id, round=origin.round, worst=held.worst)
+        try:
+            await self._log.say(origin.job_id, fact)
+        except BusError as error:
+            raise Unavailable("Kafka", str(error), "See `convoy doctor`") from error
+        if not await self._cells.change(
+            origin.job_id, lambda state, now: confirm(state, now, held.call_id, held.epoch)
+        ):
+            raise _unknown()
+
+    async def keep(self, held: Held) -> None:
+        """Renew a hold until this is cancelled."""
+        while True:
+            await asyncio.sleep(LEASE_SECONDS / 3)
+            with suppress(Unavailable):  # if the lease runs out, the call counts in full
+                await self._cells.change(
+                    held.origin.job_id, lambda state, now: renew(state, now, held.call_id)
+                )
+
+    async def end(
+        self, held: Held, spent: Amounts, *, is_told: bool, assumed: tuple[Assumed, ...] = ()
+    ) -> None:
+        """Settle what is held for a call. The log first (where the call `is_told` there): who reads it
+        after the cell was lost finds it. What can't be settled counts in full."""
+        job_id = held.origin.job_id
+        try:
+            if is_told:
+                await self._log.say(job_id, CallEnded(call_id=held.call_id, spent=spent, assumed=assumed))
+            await self._cells.change(job_id, lambda state, now: settle(state, now, held.call_id, spent))
+        except (Unavailable, BusError) as away:
+            self._metrics.budget.labels("unsettled").inc()
+            logger.warning("a call counts in full, since what it cost can't be written: %s", away)
+
+    async def _read(self, job_id: str) -> None:
+        """Read a lost budget from the log, unless somebody else does."""
+        epoch, change = uuid.uuid4().hex, self._cells.change
+        if not await change(job_id, lambda s, now: begin_reading(s, now, epoch, READING_SECONDS)):
+            return
+        ledger = None
+        try:
+            async with asyncio.timeout(READING_SECONDS):
+                ledger = await self._log.ledger(job_id)
+        except TimeoutError:
+            raise _unknown() from None
+        finally:
+            if await change(job_id, lambda s, now: end_reading(s, now, epoch, ledger)):
+                self._metrics.budget.labels("rebuilt" if ledger and ledger.calls else "opened").inc()
+
+
+def _used_up(origin: Origin, spent: Amounts, worst: Amounts) -> str:
+    caps, state = origin.budget, "used up" if spent.tokens else "too small"
+    next_one = (
+        *((dollars(worst.usd),) if caps.usd else ()),
+        *((f"{worst.tokens:,} tokens",) if caps.tokens else ()),
+        *((f"{worst.ms / 1000:,.0f} s",) if caps.seconds else ()),
+    )
+    return (
+        f"the budget is {state}: {of_budget(spent, caps)} spent, and the next call may cost up to "
+        f"{', '.join(next_one)}. {_raise_it(origin)}"
+    )
+
+
+def _raise_it(origin: Origin) -> str:
+    return f"Raise it: convoy retry {origin.job_id[:8]} --budget DOLLARS" if origin.budget.usd else "Raise it"
+
+
+def _unknown() -> Unavailable:
+    reason = "what the job has spent is not known: it is being read from the log"
+    return Unavailable("budget", reason, "Is `convoy projector` running? See `convoy doctor`")
+
+
+class BudgetMeter(Meter):
+    """What the attempts of one call have cost so far."""
+
+    def __init__(self, budgets: Budgets, held: Held, attempt: Amounts) -> None:
+        """`attempt` is the worst case of one request."""
+        self._budgets, self._held, self._attempt = budgets, held, attempt
+        self.assumed: tuple[Assumed, ...] = ()
+        self.spent = Amounts()
+        self.is_told = False
+        """Something of this call may be on the log."""
+        self._has_begun = False
+
+    @override
+    async def begin(self) -> None:
+        if not covers(self._held.worst, self.spent + self._attempt):
+            reason = "what is held for the call does not pay for another attempt"
+            raise Unavailable("budget", reason, "The task is retried", retry_within=WAIT_SECONDS)
+        if not self._has_begun:
+            self.is_told = True
+            await self._budgets.begin(self._held)
+            self._has_begun = True
+
+    @override
+    def count(self, spent: Amounts, assumption: str = "") -> None:
+        if assumption and spent.nano_usd:
+            self.assumed += (Assumed(nano_usd=spent.nano_usd, reason=assumption),)
+        # A process that is slow to hear of a deadline has not called for longer.
+        both = self.spent + spent
+        self.spent = msgspec.structs.replace(both, ms=min(both.ms, self._held.worst.ms))
+
+
+def _price_for(request: Call, role: Role, price: Price | None) -> Price | None:
+    """Return the price of a call. A model without any gets one only for a budget in money: it may be free."""
+    needs_one = request.origin is not None and request.origin.budget.usd > 0
+    return budget_price(role) if price is None and needs_one else price
+
+
+class BudgetedProvider(Provider):
+    """A provider whose calls are paid for by their job's budget."""
+
+    def __init__(
+        self, provider: Provider, role: Role, price: Price | None, budgets: Budgets, attempts: int = ATTEMPTS
+    ) -> None:
+        """`attempts` is how many requests the provider makes for one call at most."""
+        self.name = provider.name
+        self._provider, self._price, self._budgets = provider, price, budgets
+        self._role, self._attempts = role, attempts
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        """
+        Raises:
+            OverBudget: the job's budget is used up; no call was made.
+            Unavailable: it is held by other calls, or not known; no call was made.
+        """
+        origin = request.origin
+        if origin is None or not has_cap(origin.budget):
+            return await self._provider.call(request)
+        price = _price_for(request, self._role, self._price)
+        held = await self._budgets.hold(origin, *demand_of(request, price, self._attempts))
+        paid = fitted(request, price, held.worst)
+        meter = BudgetMeter(self._budgets, held, worst_of(paid, price))
+        renewing = asyncio.create_task(self._budgets.keep(held))
+        try:
+            reply = await self._provider.call(replace(paid, meter=meter))
+        finally:
+            renewing.cancel()
+            await self._budgets.end(held, meter.spent, is_told=meter.is_told, assumed=meter.assumed)
+            await asyncio.wait([renewing])
+        if request.forwarded is not None or paid.max_output_tokens == request.max_output_tokens:
+            return reply
+        # The reply is recorded and stored as that of the original prompt, so it must be complete.
+        if reply.stop is Stop.TRUNCATED:
+            reason = f"the rest paid for {paid.max_output_tokens:,} tokens of a longer reply"
+            raise OverBudget(f"the budget is used up: {reason}. {_raise_it(origin)}")
+        usage = msgspec.structs.replace(reply.usage, prompt_sha256=fingerprint(self.name, request))
+        return replace(reply, usage=usage)
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()
+
+
+class MeteredProvider(Provider):
+    """A provider whose replies say what they cost, and whose requests are counted by the call's meter."""
+
+    def __init__(
+        self,
+        provider: Provider,
+        role: Role,
+        price: Price | None,
+        metrics: ModelMetrics,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.name = provider.name
+        self._provider, self._role, self._price, self._clock = provider, role, price, clock
+        self._spent = {how: metrics.spent.labels(role.name, role.model, how) for how in ("told", "assumed")}
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        """One HTTP request.
+
+        Raises:
+            Unavailable: the request must not be sent.
+        """
+        meter = request.meter
+        if meter is not None:
+            await meter.begin()
+        price, began = _price_for(request, self._role, self._price), self._clock()
+        billed, assumption = None, "calls without a reported usage count as their worst case"
+        try:
+            reply = await self._provider.call(replace(request, meter=None))
+            if not reply.usage_estimated:
+                billed, assumption = reply.tokens, ""
+        except CallFailed as failed:
+            if failed.billed is not None:
+                billed = failed.billed
+                assumption = (
+                    "the usage of replies that failed midway is estimated" * failed.is_billed_estimated
+                )
+            elif (failed.status and failed.status not in _MAY_STILL_RUN) or not failed.is_sent:
+                billed = Tokens(0, 0, 0)
+            raise
+        finally:
+            spent = worst_of(request, price) if billed is None else cost_of(billed, price)
+            assumption = assumption or (price.assumption if price else "")
+            took = math.ceil(1000 * (self._clock() - began))
+            if meter is not None:
+                meter.count(msgspec.structs.replace(spent, ms=took), assumption)
+            self._spent["assumed" if assumption else "told"].inc(spent.usd)
+        return replace(reply, usage=msgspec.structs.replace(reply.usage, cost_usd=spent.usd))
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()

@@ -1,0 +1,54 @@
+"""The costs of model calls on the log of their job."""
+
+from collections.abc import Callable
+
+from typing_extensions import override
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact
+from codeconvoy.schemas.topics import Topics, partition_of
+from codeconvoy.workers.bus.protocol import Bus, Outgoing, Producer
+from codeconvoy.workers.llm.safeguards.budget import BudgetLog
+from codeconvoy.workers.projection.protocol import Jobs
+from codeconvoy.workers.projection.stored_fields import LogEnds
+
+
+class JobBudgetLog(BudgetLog):
+    """The log of all jobs, as far as budgets are concerned, for one process (see `llm.budget.BudgetLog`)."""
+
+    def __init__(
+        self,
+        bus: Bus,
+        codec: Codec,
+        topics: Topics,
+        jobs: Jobs,
+        now: Callable[[], int],
+        source: str,
+    ) -> None:
+        """Nothing is opened before it is needed: few jobs have a budget."""
+        self._bus, self._codec, self._topics = bus, codec, topics
+        self._jobs, self._now, self._source = jobs, now, source
+        self._producer: Producer | None = None
+        self._ends: LogEnds | None = None
+
+    @override
+    async def say(self, job_id: str, fact: CallBegun | CallEnded) -> None:
+        if self._producer is None:
+            self._producer = self._bus.producer(self._source)
+        whole = JobFact(
+            fact_id=ids.derived("fact", job_id, type(fact).__name__, fact.call_id),
+            job_id=job_id,
+            timestamp=self._now(),
+            source=self._source,
+            payload=fact,
+        )
+        await self._producer.write([Outgoing(self._topics.jobs, job_id, self._codec.encode(whole))])
+
+    @override
+    async def ledger(self, job_id: str) -> Ledger:
+        if self._ends is None:
+            self._ends = LogEnds(self._bus.reader(), self._topics.jobs, self._topics.partitions)
+        end = await self._ends.end(partition_of(job_id, self._topics.partitions))
+        return await self._jobs.ledger(job_id, end - 1)

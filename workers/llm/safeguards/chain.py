@@ -1,0 +1,290 @@
+"""The safeguards around every model call, outside in.
+
+    a copy of the call is kept
+      recorded replies and single flight
+        the job's budget: the worst case is held, and settled afterwards
+          retries within one deadline, and in each attempt:
+            circuit breaker → place in line → place among the requests that the model answers at a time →
+              the request, and again without what the server refuses of it; metered, counted, its reply
+              without our secrets
+
+All of these are the fleet's, in Redis. While that is away each process has a breaker, a line and places of
+its own, and calls that a budget pays for wait.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+from redis.asyncio import Redis
+from typing_extensions import override
+
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.bus.tracing import OFF, Tracing
+from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.prices import price_of
+from codeconvoy.workers.llm.prompt_store import PromptStore
+from codeconvoy.workers.llm.provider import FINAL, Call, CallFailed, Failure, Provider, Reply, Stop, server_of
+from codeconvoy.workers.llm.providers.dialect import Dialect
+from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
+from codeconvoy.workers.llm.safeguards.breaker import (
+    FAILURES,
+    OPEN_SECONDS,
+    BreakerLimits,
+    BreakerState,
+    BreakingProvider,
+    Circuit,
+    circuit,
+)
+from codeconvoy.workers.llm.safeguards.budget import (
+    NO_LOG,
+    BudgetedProvider,
+    BudgetLog,
+    Budgets,
+    MeteredProvider,
+)
+from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
+from codeconvoy.workers.llm.safeguards.concurrency import ConcurrentProvider, RunningRequests
+from codeconvoy.workers.llm.safeguards.prompt_storing import StoringProvider
+from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
+from codeconvoy.workers.llm.safeguards.recorded_replies import (
+    TTL_SECONDS,
+    RecordedProvider,
+    RedisReplies,
+    ReplyStore,
+)
+from codeconvoy.workers.llm.safeguards.redacting import RedactingProvider
+from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
+from codeconvoy.workers.llm.safeguards.shared_state import (
+    Cells,
+    FallbackCells,
+    LocalCells,
+    RedisCells,
+    RunCells,
+)
+from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProvider
+from codeconvoy.workers.redact import BY_SHAPE, Redactor
+
+KEEP_SECONDS = 3_600
+"""How long a breaker or a line that nobody uses is remembered."""
+
+KEEP_DIALECT_SECONDS = 86_400
+"""Likewise what a server refused: it may be a newer one by then."""
+
+KEEP_BUDGET_SECONDS = 86_400
+"""Likewise a budget, which is then read from the log again."""
+
+WATCH_SECONDS = 5.0
+"""Between two looks at the breakers."""
+
+_CANCELLED = "cancelled"
+"""The outcome of a request that was given up before its end."""
+
+_FINAL = frozenset(failure.value for failure in FINAL)
+
+S = TypeVar("S", bound=msgspec.Struct)
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Switch:
+    """One provider could not do a task, and the next one is asked."""
+
+    name: str
+    following: str
+    why: str
+    """The kind of failure: `unavailable`, that of the call, or that of the answers; `error` for others."""
+    reason: str
+
+
+class CountedProvider(Provider):
+    """A provider whose requests are counted."""
+
+    def __init__(self, provider: Provider, role: str, model: str, metrics: ModelMetrics) -> None:
+        self.name = provider.name
+        self._provider, self._model, self._metrics = provider, model, metrics
+        # They are exposed before the first call: `increase` and `rate` take no notice of a first value.
+        for outcome in (*Stop, *Failure, _CANCELLED):
+            metrics.calls.labels(model, outcome)
+        metrics.moved.expose(role)
+        self._seconds = metrics.seconds.labels(model)
+        self._in, self._cached, self._out = (
+            metrics.tokens.labels(role, model, kind) for kind in ("in", "cached", "out")
+        )
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        clock = asyncio.get_running_loop().time
+        began, outcome = clock(), _CANCELLED
+        try:
+            reply = await self._provider.call(request)
+            outcome = str(reply.stop)
+        except CallFailed as failed:
+            outcome = str(failed.failure)
+            raise
+        except asyncio.CancelledError:
+            self._metrics.moved.cancelled(request)
+            raise
+        finally:
+            self._seconds.observe(clock() - began)
+            self._metrics.calls.labels(self._model, outcome).inc()
+        usage = reply.usage
+        self._metrics.moved.finished(request, usage)
+        self._in.inc(max(0, usage.tokens_in - usage.tokens_cached))
+        self._cached.inc(usage.tokens_cached)
+        self._out.inc(usage.tokens_out)
+        return reply
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()
+
+
+@dataclass(slots=True)
+class Chain:
+    """Builds the chains of one process."""
+
+    redis: Redis
+    prefix: str
+    metrics: ModelMetrics
+    clock: Callable[[], float]
+    tracing: Tracing = OFF
+    budget_log: BudgetLog = NO_LOG
+    redact: Redactor = BY_SHAPE
+    prompts: PromptStore | None = None
+    """None: no copies are kept."""
+    now: Callable[[], int] = lambda: time.time_ns() // 1_000_000
+    """Milliseconds since the epoch."""
+    _is_shared: bool = field(default=True, init=False)
+    _said: set[tuple[str, str]] = field(default_factory=set, init=False)
+    """Failures that only somebody who sets things up can end, by provider: said once."""
+    _breakers: dict[str, tuple[Cells[BreakerState], BreakerLimits]] = field(default_factory=dict, init=False)
+
+    def around(self, role: Role, provider: Provider, attempts: int = ATTEMPTS) -> Provider:
+        """The provider of a role, with all that belongs around it. `attempts` is how many requests are made
+        for one call at most."""
+        server = server_of(role)
+        limits, rates = breaker_limits(role), rates_of(role)
+        price = price_of(role)
+        redacting = RedactingProvider(provider, self.redact)
+        traced = TracedProvider(redacting, role.options.get("base_url", ""), self.tracing)
+        counted = CountedProvider(traced, role.name, role.model, self.metrics)
+        metered = MeteredProvider(counted, role, price, self.metrics, self.clock)
+        dialects = self.cells("dialect", Dialect, KEEP_DIALECT_SECONDS)
+        adapting = AdaptingProvider(metered, server, dialects, role.options)
+        places, most = self.cells("places", RunningRequests), concurrent_requests(role)
+        concurrent = ConcurrentProvider(adapting, server, places, most)
+        limited = LimitedProvider(
+            concurrent, server, self.cells("line", LineState), rates, self._waited(role.model)
+        )
+        breakers = self.cells("breaker", BreakerState)
+        self._breakers[server] = breakers, limits
+        breaking = BreakingProvider(limited, server, breakers, limits, self.redact)
+        watched = WatchedProvider(breaking, self.tracing)
+        retrying = RetryingProvider(watched, attempts)
+        paid = BudgetedProvider(retrying, role, price, self._budgets(), attempts)
+        recorded = RecordedProvider(paid, server, self._replies(role), self.metrics, self.tracing)
+        if self.prompts is None:
+            return recorded
+        return StoringProvider(recorded, server, self.prompts, self.metrics, self.redact, self.now)
+
+    def count(self, problem: StrEnum) -> None:
+        """Count a flaw of an answer."""
+        self.metrics.flaws.labels(str(problem)).inc()
+
+    def switched(self, switch: Switch) -> None:
+        """Count that the next provider was asked; say once where that will stay so."""
+        self.metrics.failovers.labels(switch.name, switch.following, switch.why).inc()
+        told = {"convoy.failover.from": switch.name, "convoy.failover.to": switch.following}
+        self.tracing.event("convoy.failover", {**told, "error.type": switch.why})
+        if switch.why in _FINAL and (switch.name, switch.why) not in self._said:
+            self._said.add((switch.name, switch.why))
+            logger.warning(
+                "%s does not take our calls, so %s is asked: %s", switch.name, switch.following, switch.reason
+            )
+
+    def _waited(self, model: str) -> Callable[[float], None]:
+        """What is told of the seconds that a call waits for its place in line."""
+        seconds = self.metrics.line_seconds.labels(model)
+
+        def waited(wait: float) -> None:
+            seconds.observe(wait)
+            if wait > 0:
+                self.tracing.event(
+                    "convoy.line", {"gen_ai.request.model": model, "convoy.line.seconds": wait}
+                )
+
+        return waited
+
+    async def watch(self, stop: asyncio.Event) -> None:
+        """Show the state of the breakers until told to stop, also while this process makes no call."""
+        while not stop.is_set():
+            for server, (cells, limits) in tuple(self._breakers.items()):
+                now = await cells.change(server, partial(_seen, limits))
+                for one in Circuit:
+                    self.metrics.breakers.labels(server, str(one)).set(one is now)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(WATCH_SECONDS):
+                    await stop.wait()
+
+    def _replies(self, role: Role) -> ReplyStore:
+        """Where the replies to a role are kept."""
+        ttl = int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
+        return RedisReplies(self.redis, self.prefix, ttl)
+
+    def _budgets(self) -> Budgets:
+        """Never the process's own: what one does not know another one may have spent."""
+        cells = RunCells(self.redis, f"{self.prefix}:budget", BudgetState, KEEP_BUDGET_SECONDS)
+        return Budgets(cells, self.budget_log, self.metrics)
+
+    def cells(self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS) -> Cells[S]:
+        """Return cells that the fleet shares; they are this process's own while Redis is unavailable."""
+        shared = shared_cells(self.redis, self.prefix, what, kind, keep_seconds)
+        return FallbackCells(shared, LocalCells(self.clock), self._told)
+
+    def _told(self, shared: bool) -> None:
+        """Say once when Redis goes, and once when it comes."""
+        if shared != self._is_shared:
+            self._is_shared = shared
+            self.metrics.shared.set(shared)
+            if shared:
+                logger.warning("breakers and rates are the fleet's again")
+            else:
+                logger.warning("Redis is away: this process goes by its own breakers and rates")
+
+
+def breaker_limits(role: Role) -> BreakerLimits:
+    """When the breaker of a role's model opens."""
+    return BreakerLimits(
+        int(role.options.get("breaker_failures", FAILURES)),
+        float(role.options.get("breaker_seconds", OPEN_SECONDS)),
+    )
+
+
+def rates_of(role: Role) -> Rates:
+    """What the role says that its model takes."""
+    options = role.options
+    return Rates(float(options.get("requests_per_minute", 0)), float(options.get("tokens_per_minute", 0)))
+
+
+def concurrent_requests(role: Role) -> int:
+    """How many requests the role says that its model answers at a time; 0: any number."""
+    return int(role.options.get("concurrent_requests", 0))
+
+
+def shared_cells(
+    redis: Redis, prefix: str, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS
+) -> RedisCells[S]:
+    """The fleet's own `breaker`s, `line`s, `places` or `dialect`s."""
+    return RedisCells(redis, f"{prefix}:{what}", kind, keep_seconds)
+
+
+def _seen(limits: BreakerLimits, state: BreakerState | None, now: float) -> tuple[BreakerState, Circuit]:
+    return state or BreakerState(), circuit(state, now, limits)

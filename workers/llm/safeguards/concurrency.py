@@ -1,0 +1,169 @@
+"""Limits the concurrent requests to a model, for the whole fleet.
+
+A server that takes one at a time refuses the next, or drops the one that it is answering. The limit is an
+option of the role, or is learned from such a server: from a refusal, or from replies that were cut when
+another request began, if none ever survived that. A learned limit ends after a while, and is learned anew.
+"""
+
+import asyncio
+import uuid
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
+from codeconvoy.workers.llm.safeguards.shared_state import Cells
+
+LEASE_SECONDS = 15.0
+"""How long a dead process keeps its place."""
+LEARNED_SECONDS = 600.0
+CUTS = 2
+"""Replies cut by another request, after which there is a limit."""
+OVERLAP_SECONDS = 0.5
+"""Two requests that ran side by side for so long do not disturb each other."""
+LONGEST_WAIT = 30.0
+"""Seconds that a call waits with its slot; after that its task waits without one."""
+LOOK_WITHIN = 5.0
+"""Seconds after which a task that waits looks again."""
+_PAUSES = (0.02, 0.5)
+"""First and longest pause between two looks for a free place, in seconds."""
+_CUT = frozenset((Failure.CONNECTION, Failure.INTERRUPTED))
+
+
+class RunningRequests(msgspec.Struct, frozen=True, array_like=True):
+    """The requests to one model. Times are seconds of the cell's clock."""
+
+    learned: int = 0
+    """The limit that the server was found to have; 0: none."""
+    learned_until: float = 0.0
+    leases: dict[str, float] = {}
+    """When each place is free again at the latest, by call. Kept only if there is a limit."""
+    began: float = 0.0
+    """The last request."""
+    cuts: int = 0
+    takes_many: bool = False
+
+
+def limit_of(state: RunningRequests | None, now: float, option: int) -> int:
+    """Return how many requests may run at a time; 0: any number."""
+    if option or state is None:
+        return option
+    return state.learned if now < state.learned_until else 0
+
+
+def enter(
+    state: RunningRequests | None, now: float, call: str, option: int
+) -> tuple[RunningRequests, float | None]:
+    """Take a place: the new state, and the time; None if all places are taken."""
+    state = state or RunningRequests()
+    limit = limit_of(state, now, option)
+    leases = {name: until for name, until in state.leases.items() if until > now} if limit else {}
+    if limit and len(leases) >= limit:
+        return state, None
+    if limit:
+        leases[call] = now + LEASE_SECONDS
+    return msgspec.structs.replace(state, leases=leases, began=now), now
+
+
+def renew(state: RunningRequests | None, now: float, call: str) -> tuple[RunningRequests, None]:
+    """Keep a place for one more lease."""
+    state = state or RunningRequests()
+    if call not in state.leases:
+        return state, None
+    return msgspec.structs.replace(state, leases={**state.leases, call: now + LEASE_SECONDS}), None
+
+
+def leave(
+    state: RunningRequests | None, now: float, call: str, began: float, failed: CallFailed | None
+) -> tuple[RunningRequests, None]:
+    """Free the place of a call that began then, and learn from how it ended."""
+    state = state or RunningRequests()
+    leases = {name: until for name, until in state.leases.items() if name != call}
+    state = msgspec.structs.replace(state, leases=leases)
+    if failed is None:
+        survived = began < state.began < now - OVERLAP_SECONDS
+        return msgspec.structs.replace(state, cuts=0, takes_many=state.takes_many or survived), None
+    cuts, learned = state.cuts, failed.at_once
+    if failed.failure in _CUT and failed.is_sent and began < state.began and not state.takes_many:
+        cuts += 1
+        learned = int(cuts >= CUTS)
+    if not learned:
+        return msgspec.structs.replace(state, cuts=cuts), None
+    until = now + LEARNED_SECONDS
+    return msgspec.structs.replace(state, cuts=0, learned=learned, learned_until=until), None
+
+
+class NoPlace(ModelUnavailable):
+    """No call was made: the model answers as many requests as it can. The task waits, without using up an
+    attempt, and without its slot."""
+
+    def __init__(self, name: str) -> None:
+        reason = "it is answering as many requests as it takes at a time (the option concurrent_requests)"
+        super().__init__(name, reason, "Wait, or name another provider of the role", retry_within=LOOK_WITHIN)
+
+
+class ConcurrentProvider(Provider):
+    """A provider that sends a model only as many requests at a time as it takes."""
+
+    def __init__(self, provider: Provider, name: str, cells: Cells[RunningRequests], limit: int) -> None:
+        """`name` is the cell's: one for each provider, server and model. `limit` is the role's; 0: none."""
+        self.name = provider.name
+        self._provider, self._cell, self._cells, self._limit = provider, name, cells, limit
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        """
+        Raises:
+            NoPlace: no call was made.
+            CallFailed: the call failed.
+        """
+        call, clock = uuid.uuid4().hex, asyncio.get_running_loop().time
+        asked = clock()
+        began = await self._enter(call, min(LONGEST_WAIT, request.deadline_seconds))
+        rest = replace(request, deadline_seconds=request.deadline_seconds - (clock() - asked))
+        failed = None
+        try:
+            async with self._renewed(call):
+                return await self._provider.call(rest)
+        except CallFailed as error:
+            failed = error
+            raise
+        finally:
+            await self._cells.change(self._cell, lambda state, now: leave(state, now, call, began, failed))
+
+    async def _enter(self, call: str, seconds: float) -> float:
+        """Wait for a place; the time by the cell's clock."""
+        pause, longest = _PAUSES
+        while True:
+            began = await self._cells.change(
+                self._cell, lambda state, now: enter(state, now, call, self._limit)
+            )
+            if began is not None:
+                return began
+            if seconds < pause:
+                raise NoPlace(self._cell)
+            await asyncio.sleep(pause)
+            seconds -= pause
+            pause = min(2 * pause, longest)
+
+    @asynccontextmanager
+    async def _renewed(self, call: str) -> AsyncIterator[None]:
+        """Renew the lease while the call runs."""
+
+        async def renewing() -> None:
+            while True:
+                await asyncio.sleep(LEASE_SECONDS / 3)
+                await self._cells.change(self._cell, lambda state, now: renew(state, now, call))
+
+        task = asyncio.create_task(renewing())
+        try:
+            yield
+        finally:
+            task.cancel()
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()

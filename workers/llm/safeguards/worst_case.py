@@ -1,0 +1,77 @@
+"""The most that a model call can cost, and how a call is made smaller to fit into a budget."""
+
+import math
+from bisect import bisect_left
+from dataclasses import replace
+
+import msgspec
+
+from codeconvoy.schemas.budget import Amounts
+from codeconvoy.workers.llm.prices import Price
+from codeconvoy.workers.llm.provider import Call
+from codeconvoy.workers.llm.safeguards.budget_state import Need
+from codeconvoy.workers.llm.usage import NO_SURCHARGES, Tokens
+
+OVERHEAD_TOKENS, MESSAGE_TOKENS = 1_000, 50
+"""What a server adds to a prompt, and to each message of it, at most."""
+LEAST_OUTPUT_TOKENS = 4_096
+"""A budget that can't pay for a call's input and this much output is used up."""
+USUAL_AGENT_SECONDS = 600.0
+"""Of a budget's seconds, a coding agent's call waits for this many. Its deadline is that of its task."""
+
+
+def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
+    """Return what some tokens take of a budget."""
+    return Amounts(nano_usd=price.nano_usd(tokens) if price else 0, tokens=tokens.into + tokens.out)
+
+
+def worst_of(request: Call, price: Price | None) -> Amounts:
+    """Return the most that one request can cost, without its time: a token is at least one byte,
+    none of the prompt is in the server's cache, and the reply is as long as it may be."""
+    into, out, money = _most_input(request), request.max_output_tokens, 0
+    if price is not None:
+        more = request.forwarded.surcharges if request.forwarded else NO_SURCHARGES
+        plain = Tokens(into, 0, out, 0, replace(more, written_1h=0))
+        money = max(price.nano_usd(plain), price.nano_usd(Tokens(into, 0, out, into, more)))
+    return Amounts(nano_usd=money, tokens=into + out)
+
+
+def demand_of(request: Call, price: Price | None, attempts: int) -> tuple[Amounts, Need]:
+    """Return the worst case of all attempts of a call, and how far the call can do with less."""
+
+    def cost(output: int, seconds: float, times: int = 1) -> Amounts:
+        one = worst_of(replace(request, max_output_tokens=min(output, request.max_output_tokens)), price)
+        ms = math.ceil(1000 * min(seconds, request.deadline_seconds))
+        return Amounts(nano_usd=times * one.nano_usd, tokens=times * one.tokens, ms=ms)
+
+    worst = cost(request.max_output_tokens, math.inf, attempts)
+    usual = worst if request.forwarded is None else cost(request.forwarded.needed_output, USUAL_AGENT_SECONDS)
+    return worst, Need(usual, cost(LEAST_OUTPUT_TOKENS, usual.ms / 1000))
+
+
+def fitted(request: Call, price: Price | None, held: Amounts) -> Call:
+    """Return the call with the longest output and deadline that are held for it."""
+
+    def is_too_much(output: int) -> bool:
+        return not covers(held, worst_of(replace(request, max_output_tokens=output), price))
+
+    output = request.max_output_tokens
+    if is_too_much(output):
+        output = bisect_left(range(output), True, key=is_too_much) - 1
+    seconds = min(request.deadline_seconds, held.ms / 1000)
+    return replace(request, max_output_tokens=output, deadline_seconds=seconds)
+
+
+def covers(held: Amounts, cost: Amounts) -> bool:
+    """Whether a hold has the money and the tokens for a cost."""
+    return cost.nano_usd <= held.nano_usd and cost.tokens <= held.tokens
+
+
+def _most_input(request: Call) -> int:
+    """The most input tokens of a request."""
+    if request.forwarded is not None:
+        return request.forwarded.max_tokens_in
+    texts = [request.system, *(message.content for message in request.messages)]
+    schema = msgspec.json.encode(request.json_schema) if request.json_schema is not None else b""
+    said = sum(len(text.encode("utf-8", "surrogatepass")) for text in texts) + len(schema)
+    return said + OVERHEAD_TOKENS + MESSAGE_TOKENS * len(texts)

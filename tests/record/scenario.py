@@ -33,7 +33,8 @@ def roles(url):
 def play(fleet):
     files = dict.fromkeys((*FILES, "old.txt", "run.sh"), TEXT) | {".gitignore": b"build/\n"}
     fleet.commit(files)
-    interface = [sys.executable, "-m", "tests.support.interface"]
+    # The commit's own list, because modules may have moved since.
+    interface = [sys.executable, "-m", "codeconvoy.tests.support.interface"]
     listed = subprocess.check_output(interface, env=fleet.environment)
     (fleet.recording.folder / "interface.txt").write_bytes(listed)
     fleet.share(*(name for name in COMPONENTS if name != "late"))

@@ -10,6 +10,7 @@ import pkgutil
 import re
 from contextlib import redirect_stdout, suppress
 from io import StringIO
+from pathlib import Path
 
 import msgspec
 import typer
@@ -27,52 +28,7 @@ from codeconvoy.workers.engine.metrics import Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.roles import factory, registry
 
-EVERYTHING = ()
-OFFERED = {
-    # For plug-ins: roles, providers and validators.
-    "schemas.errors": EVERYTHING,
-    "schemas.roles": EVERYTHING,
-    "schemas.tasks": EVERYTHING,
-    "workers.agents.contract": EVERYTHING,
-    "workers.agents.validators": EVERYTHING,
-    "workers.llm.provider": ("Credentials",),
-    "workers.projection.protocol": EVERYTHING,
-    "workers.repo_map.repo_map": ("RepoMap",),
-    "workers.resolution.regions": ("PartialMerge",),
-    "workers.roles.factory": EVERYTHING,
-    "workers.roles.registry": ("load_roles",),
-    # For programs that read the logs.
-    "schemas.answers": EVERYTHING,
-    "schemas.encoding.codec": ("Codec",),
-    "schemas.dead_letters": EVERYTHING,
-    "schemas.events": EVERYTHING,
-    "schemas.ids": EVERYTHING,
-    "schemas.job_facts": EVERYTHING,
-    "schemas.job.fold": ("fold",),
-    "schemas.job.state": ("JobState", "TaskState", "TaskStatus", "Tally"),
-    "schemas.workspace.landing": ("fold", "Verdict"),
-    "schemas.proposals": EVERYTHING,
-    "schemas.encoding.registry": ("ConfluentRegistry",),
-    "schemas.results": EVERYTHING,
-    "schemas.submissions": ("SubmissionAnswer",),
-    "schemas.topics": EVERYTHING,
-    "schemas.workspace.state": ("Workspace",),
-    # For programs that do what the commands do.
-    "orchestrator.__main__": ("main",),
-    "orchestrator.audit.audit": ("audit", "Sources"),
-    "orchestrator.audit.report": ("Report", "Check"),
-    "orchestrator.cli": ("main",),
-    "orchestrator.fleet.connection": ("connect",),
-    "orchestrator.fleet.fleet": ("Fleet",),
-    "orchestrator.fleet.log_reader": ("LogReader",),
-    "orchestrator.fleet.settings": ("load_settings",),
-    "orchestrator.jobs.job_file": ("load", "check", "problems", "spec_of_goals"),
-    "orchestrator.jobs.submit": ("submit", "cancel", "preview", "Preview"),
-    "orchestrator.operations.findings": ("Finding", "Grade", "ModelState"),  # the JSON of `convoy doctor`
-    "schemas.job_spec": EVERYTHING,
-    "workers.projection.jobs": ("StoredJobs",),
-    "workers.resolution.standalone": ("merge_files", "MergeResult"),
-}
+PAGE = Path(__file__).parents[2] / "docs" / "agents.md"
 PYTHON = "python "
 
 
@@ -142,8 +98,10 @@ def _metrics():
 
 
 def python_names():
-    """Yield the offered Python names and their members, with the parameters of those that are called."""
-    for short, chosen in OFFERED.items():
+    """Yield the Python names that the manual lists and their members, with their parameters."""
+    section = PAGE.read_text().partition("## The Python API")[2]
+    for short, cell in re.findall(r"^\| `([\w.]+)` \|(.*?)\|", section, re.MULTILINE):
+        chosen = re.findall(r"`(\w+)`", cell)
         module = pkgutil.resolve_name(f"codeconvoy.{short}")
         for name in chosen or _defined_in(module):
             value, line = getattr(module, name), f"{PYTHON}{module.__name__}:{name}"

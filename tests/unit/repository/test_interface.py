@@ -1,10 +1,11 @@
 """Every name that a released version offered is still there. Keep the name; never edit a recorded list."""
 
 import inspect
+import re
 
 import pytest
 
-from tests.support.interface import PYTHON, call_break, names, python_break
+from tests.support.interface import PYTHON, call_break, names, python_break, python_names
 from tests.support.recordings import RECORDINGS
 
 RECORDED = {line for path in RECORDINGS.glob("*/interface.txt") for line in path.read_text().splitlines()}
@@ -21,6 +22,13 @@ def test_python_names_can_be_imported_and_called_as_before():
     breaks = {line: python_break(line) for line in RECORDED if line.startswith(PYTHON)}
     assert breaks
     assert not any(breaks.values()), "\n".join(f"{why}: {line}" for line, why in breaks.items() if why)
+
+
+def test_the_manual_lists_every_python_name_that_was_offered():
+    def bare(lines):
+        return {re.match(r".*?:(\w+)", line)[1] for line in lines if line.startswith(PYTHON)}
+
+    assert bare(RECORDED) - bare(python_names()) == set()
 
 
 @pytest.mark.parametrize("name", ["gone:Role", "roles:Gone", "roles:Role.gone", "roles:Role(gone)"])

@@ -1,7 +1,16 @@
-"""Makes excerpts of the output of commands."""
+"""Shortens reasons, lists and the output of commands, so that they fit into records and messages."""
 
 import re
+from collections.abc import Sequence
 from typing import AnyStr
+
+# The folds cut at the first two limits. With other values, old logs would fold to other answers.
+MAX_REASON_CHARS = 2_000
+"""Length of the reason in a record."""
+MAX_CAUSE_CHARS = 300
+"""Length of an error line that a reason names as its cause."""
+MAX_QUOTE_CHARS = 500
+"""Length of an agent's or a model's words inside a reason."""
 
 _CONTROL_SEQUENCE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
@@ -21,3 +30,8 @@ def last_lines(text: AnyStr, limit: int) -> AnyStr:
     newline = "\n" if isinstance(text, str) else b"\n"
     lines = text[-limit - 1 :].partition(newline)[2]
     return lines if lines.strip() else text[len(text) - limit :]
+
+
+def first_names(names: Sequence[str], limit: int) -> str:
+    """List at most `limit` names and count the others: `a, b and 3 more`."""
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")

@@ -14,11 +14,11 @@ import msgspec
 from codeconvoy.orchestrator.jobs.job_yaml import MAX_BYTES, did_you_mean, parse
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.globs import compile_glob, compile_globs
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, Budget, JobSpec, Pipeline, TaskKind, TaskSpec
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
-from codeconvoy.workers.git.globs import compile_glob, compile_globs
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
 

@@ -11,9 +11,10 @@ from typing_extensions import override
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.step import MAX_REASON_CHARS, AnswerSubmission, Command, Dispatch, Propose, Say
+from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say
 from codeconvoy.schemas.job.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
 from codeconvoy.schemas.proposals import ProposalRecord, Void

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.drafts import rescue_id
 from codeconvoy.orchestrator.jobs.job_results import files_taken_back
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
-from codeconvoy.schemas.job.step import MAX_REASON_CHARS
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec
 from codeconvoy.schemas.tasks import EditWork, ImportWork

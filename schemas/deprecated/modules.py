@@ -34,6 +34,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "schemas.record_rules": ("schemas.encoding.record_rules",),
     "schemas.registry": ("schemas.encoding.registry",),
     "schemas.test_paths": ("schemas.job.test_paths",),
+    "workers.git.globs": ("schemas.globs",),
     "workers.llm.adapting": ("workers.llm.safeguards.adapting",),
     "workers.llm.anthropic_provider": ("workers.llm.providers.anthropic_provider",),
     "workers.llm.breaker": ("workers.llm.safeguards.breaker",),

@@ -3,10 +3,11 @@
 import msgspec
 
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.ends import ask_to_close, give_up
 from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
-from codeconvoy.schemas.job.step import MAX_REASON_CHARS, Dispatch, Propose, Step, queued
+from codeconvoy.schemas.job.step import Dispatch, Propose, Step, queued
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobStatus, MergeBegun, TaskDelayed, TaskDispatched
 from codeconvoy.schemas.proposals import Unmerged
 

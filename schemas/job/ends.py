@@ -18,6 +18,7 @@ from collections.abc import Sequence
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.stages import judge_again, judgements
 from codeconvoy.schemas.job.state import (
@@ -30,7 +31,7 @@ from codeconvoy.schemas.job.state import (
     TaskStatus,
     Unit,
 )
-from codeconvoy.schemas.job.step import MAX_END_CHARS, MAX_REASON_CHARS, Propose, Say, Step
+from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
 from codeconvoy.schemas.job.written_tests import kept_tests
 from codeconvoy.schemas.job_facts import CloseAnswered, JobFinished, JobStatus
 from codeconvoy.schemas.proposals import Close

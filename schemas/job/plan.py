@@ -7,11 +7,12 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.preflight import start_preflight
 from codeconvoy.schemas.job.replies import refuse
 from codeconvoy.schemas.job.stages import start_units
 from codeconvoy.schemas.job.state import GIT_ROLE
-from codeconvoy.schemas.job.step import Step, selects
+from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
@@ -144,7 +145,8 @@ def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = N
     matched = [
         path
         for path in (imported.files if spec.files else ())
-        if path not in apart and (path not in named or selects(spec.files, spec.exclude, path))
+        if path not in apart
+        and (path not in named or (matches(spec.files, path) and not matches(spec.exclude, path)))
     ]
     return spec.tasks + tuple(
         TaskSpec(role=role, path=path) for path in matched for role in spec.pipeline.generate

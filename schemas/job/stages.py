@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 import msgspec
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step, more
 from codeconvoy.schemas.job.test_paths import test_path_for
-from codeconvoy.schemas.job.written_tests import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job_spec import RetriedTask, TaskKind, TaskSpec
 from codeconvoy.schemas.proposals import Judged
 from codeconvoy.schemas.results import Reviewed, Tested, Worked

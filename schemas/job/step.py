@@ -1,14 +1,14 @@
 """One call of the job fold: the job as it is by now, and the commands that come out of it."""
 
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 import msgspec
-from pathspec import GitIgnoreSpec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.delay_causes import noted
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
@@ -31,7 +31,6 @@ from codeconvoy.schemas.tasks import EditWork, MergeWork, PublishWork, RevertWor
 MAX_FEEDBACK = 5
 MAX_FEEDBACK_CHARS = 20_000
 """So many reasons, and so much of each, travel with a task: it must fit into a record."""
-MAX_REASON_CHARS = 2_000
 MAX_END_CHARS = 10_000
 """Of the reason that a job ends with: it goes into the job's last fact."""
 MAX_OVERTAKEN = 8
@@ -284,26 +283,7 @@ def queued(state: TaskState) -> Task:
 
 def strategies_for(overrides: Sequence[StrategyOverride], path: str) -> tuple[Strategy, ...]:
     """How conflicts of a file are resolved by the first override that matches; none: as in the whole job."""
-    return next((one.strategies for one in overrides if _matches(one.glob, path)), ())
-
-
-def selects(globs: Sequence[str], exclude: Sequence[str], path: str) -> bool:
-    """Whether any of the globs matches a path, and none of those to exclude."""
-    return any(_matches(glob, path) for glob in globs) and not any(_matches(glob, path) for glob in exclude)
-
-
-def _matches(glob: str, path: str) -> bool:
-    """An invalid glob matches nothing: its job is refused when it is checked."""
-    compiled = _compiled(glob)
-    return compiled is not None and compiled.match_file(path)
-
-
-@lru_cache(maxsize=1_000)
-def _compiled(glob: str) -> GitIgnoreSpec | None:
-    try:
-        return GitIgnoreSpec.from_lines([glob])
-    except ValueError:
-        return None
+    return next((one.strategies for one in overrides if matches([one.glob], path)), ())
 
 
 def more(counts: Mapping[str, int], name: str) -> Mapping[str, int]:

@@ -5,9 +5,8 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.state import Unit
-
-MAX_CAUSE_CHARS = 300
 
 
 class KeptTests(msgspec.Struct, frozen=True, kw_only=True):

@@ -21,6 +21,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Tried
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import (
@@ -49,7 +50,6 @@ from codeconvoy.schemas.workspace.state import (
 )
 
 MAX_OVERTAKEN = 5
-MAX_REASON_CHARS = 2_000
 IN_WORKERS = frozenset(
     {Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.SEMANTIC, Strategy.LAST_WRITER_WINS}
 )

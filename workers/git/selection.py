@@ -10,12 +10,12 @@ import pygit2
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.globs import compile_globs, is_literal
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.topics import MAX_FILES_PER_JOB
 from codeconvoy.workers.git.attributes import FILE_NAME, Attributes
 from codeconvoy.workers.git.contents import read_blob
-from codeconvoy.workers.git.globs import compile_globs, is_literal
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.source_code.charset import is_binary

@@ -13,6 +13,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job.step import strategies_for
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.proposals import AgentSession, Carried, Edit, Judged, LeftOut, Proposed, StoredResult
@@ -21,7 +22,6 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.commit_message import commit_message, title_of
 from codeconvoy.workers.agents.coding.judgement import (
-    MAX_REASON_CHARS,
     Ended,
     Objection,
     failed_check,
@@ -450,7 +450,7 @@ def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> Mappin
     """The files that have changed since the snapshots in which they are known, with what that was for."""
     purposes: dict[str, list[str]] = {}
     for change in changes:
-        purpose = " ".join((change.message or change.summary or change.role).split())[:MAX_REASON_CHARS]
+        purpose = " ".join((change.message or change.summary or change.role).split())[:MAX_QUOTE_CHARS]
         for path, _, _ in change.files:
             if change.number > known.get(path, change.number):
                 purposes.setdefault(path, []).append(purpose)

@@ -9,9 +9,8 @@ import re
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 
-from codeconvoy.schemas.excerpts import without_colours
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 
-MAX_CAUSE_CHARS = 300
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127
 
 _PROGRAM = "Install it with `prepare`, or put it on the worker's PATH; CONVOY_SANDBOX_PATHS adds its files"

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.job.written_tests import MAX_CAUSE_CHARS
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Task

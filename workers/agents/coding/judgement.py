@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from textwrap import shorten
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.globs import compile_globs
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding import messages
@@ -15,9 +17,7 @@ from codeconvoy.workers.agents.coding.presets import Preset
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
-from codeconvoy.workers.git.globs import compile_globs
 
-MAX_REASON_CHARS = 500
 _MAX_NAMED_CHARS = 1_200
 """A job cuts long reasons, and the command that prints the patch comes after the paths."""
 
@@ -48,9 +48,9 @@ class Objection:
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
     """Why the program could not work at all; None if it has come to its own end."""
     progress, title = ended.progress, preset.title
-    said = (progress.failure or ended.errors.strip()[-MAX_REASON_CHARS:] or progress.step).strip()
+    said = (progress.failure or ended.errors.strip()[-MAX_QUOTE_CHARS:] or progress.step).strip()
     if progress.failure:
-        return AgentError(f"{title}: {progress.failure[:MAX_REASON_CHARS]}", retryable=True)
+        return AgentError(f"{title}: {progress.failure[:MAX_QUOTE_CHARS]}", retryable=True)
     if ended.timed_out:
         return AgentError(f"{title} was not done in time", retryable=True)
     has_ended = progress.has_ended if preset.events is not None else ended.exit_code == 0
@@ -92,7 +92,7 @@ def objection_to(
             f"what it made can't be taken: {brief}", messages.left_out_message(named), is_final=True
         )
     if not has_work:
-        said = progress.summary.strip()[:MAX_REASON_CHARS]
+        said = progress.summary.strip()[:MAX_QUOTE_CHARS]
         reason = (
             f"it changed nothing, and said: {said}" if said else "it changed nothing, and did not say why"
         )
@@ -127,7 +127,7 @@ def _excess(made: Collected) -> str:
 
 def failed_check(command: str, output: str) -> Objection:
     """A check that fails because of the agent's edits."""
-    last = output.strip().rpartition("\n")[2][:MAX_REASON_CHARS]
+    last = output.strip().rpartition("\n")[2][:MAX_QUOTE_CHARS]
     return Objection(f"the check fails with its edits: {last}", messages.check_message(command, output))
 
 

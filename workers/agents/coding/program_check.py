@@ -6,12 +6,12 @@ import subprocess
 from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.agents.coding.presets import Login, Preset, presets
 from codeconvoy.workers.agents.coding.program import AgentProgram
 
 HELP_SECONDS = 60.0
 """Some programs take seconds to start, and longer on a busy machine."""
-MAX_REASON_CHARS = 200
 
 
 def check_program(program: AgentProgram) -> None:
@@ -37,7 +37,7 @@ def check_program(program: AgentProgram) -> None:
         raise BadInput(field, f"{preset.title} does not run: {error}", remedy) from error
     printed = (ended.stdout + ended.stderr).decode(errors="replace").strip()
     if ended.returncode:
-        last = printed.rpartition("\n")[2][:MAX_REASON_CHARS]
+        last = printed.rpartition("\n")[2][:MAX_CAUSE_CHARS]
         reason = f"{preset.title} does not run: exit status {ended.returncode}: {last or 'no reason'}"
         raise BadInput(field, reason, remedy)
     known = set(re.findall(r"--[\w-]+", printed))

@@ -16,6 +16,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.tasks import PlanWork, ReviewWork
@@ -48,8 +49,6 @@ from codeconvoy.workers.llm.provider import (
     Stop,
 )
 from codeconvoy.workers.llm.usage import total
-
-_MAX_REASON_CHARS = 500
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -205,7 +204,7 @@ class ModelAgent(Agent):
     def _unusable(self, flaws: Sequence[Mismatch], tries: int, *, repeated: bool) -> Unusable:
         """What the last answer comes to."""
         # Without the nearest lines of the file, which are for the model.
-        reasons = "; ".join(replace(flaw, nearest="").text for flaw in flaws)[:_MAX_REASON_CHARS]
+        reasons = "; ".join(replace(flaw, nearest="").text for flaw in flaws)[:MAX_QUOTE_CHARS]
         match flaws[0].problem:
             case EditFlaw.REFUSED:
                 return Unusable(Unusability.REFUSED, f"the model refused: {reasons}")

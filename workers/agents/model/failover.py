@@ -16,14 +16,12 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError, OverBudget
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.workers.agents.contract import Agent, Answer, Context
 from codeconvoy.workers.agents.model.agent import Unusable
 from codeconvoy.workers.llm.provider import CallFailed, ModelUnavailable
 from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.llm.usage import total
-
-MAX_REASON_CHARS = 1_000
-"""Of one provider's reason, in that of the task."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +119,7 @@ def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
     usage = spent(failed)
     if waiting and not answered and usage is None:
         return waiting[0]
-    reasons = "; ".join(f"{choice.name}: {error.reason[:MAX_REASON_CHARS]}" for choice, error in failed)
+    reasons = "; ".join(f"{choice.name}: {error.reason[: MAX_REASON_CHARS // 2]}" for choice, error in failed)
     may_pass = bool(waiting) or any(isinstance(e, AgentError) and e.retryable for _, e in failed)
     last = AgentError(f"none of the role's providers could do it: {reasons}", retryable=may_pass)
     last.usage = usage

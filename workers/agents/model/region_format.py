@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.agents.model import delimiters
 from codeconvoy.workers.agents.model.delimiters import BlockReader, Delimited
@@ -31,7 +32,6 @@ from codeconvoy.workers.resolution.regions import lines as byte_lines
 from codeconvoy.workers.source_code.charset import Charset, Unwritable, charset_of
 from codeconvoy.workers.source_code.text import decode
 
-MAX_REASON_CHARS = 500
 _HOW = """Answer with a block for each region, and nothing else that matters:
 
 <<<<<<< REGION 1
@@ -94,7 +94,7 @@ def merged(path: str, merge: PartialMerge, filling: Filling) -> tuple[Edits | No
     if filling.conflicts:
         number, reason = next(iter(filling.conflicts.items()))
         where = f"region {number}: " if number else ""
-        said = f"the sides can't be reconciled: {where}{reason[:MAX_REASON_CHARS]}"
+        said = f"the sides can't be reconciled: {where}{reason[:MAX_QUOTE_CHARS]}"
         raise AgentError(said, is_answer=True)
     try:
         content = content_of(merge, filling.lines)

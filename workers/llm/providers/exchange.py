@@ -17,6 +17,7 @@ from typing import Any, Protocol
 
 import httpx2
 
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
@@ -30,7 +31,6 @@ from codeconvoy.workers.llm.provider import (
 from codeconvoy.workers.llm.providers.dialect import STREAM, WHOLE, explained, is_limit_too_high, refusals
 from codeconvoy.workers.llm.providers.finish_reasons import Finish, stop_for
 from codeconvoy.workers.llm.providers.http_errors import (
-    MAX_REASON_CHARS,
     drain,
     failure_of,
     said_failure,
@@ -173,7 +173,7 @@ class Server:
 
     def _no_answer(self, document: Document) -> CallFailed:
         """The failure of a document that holds something else; perhaps an error in a form of its own."""
-        text = explained(document).replace(self.key or "[key]", "[key]")[:MAX_REASON_CHARS]
+        text = explained(document).replace(self.key or "[key]", "[key]")[:MAX_CAUSE_CHARS]
         reason = f"{self.name}: the reply holds no answer{f': {text}' if text else '. Check base_url'}"
         return CallFailed(Failure.GARBLED, reason)
 

@@ -16,12 +16,12 @@ from typing import cast
 
 import httpx2
 
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.provider import FINAL, CallFailed, Failure
 from codeconvoy.workers.llm.providers.dialect import explained
 
 CONNECT_SECONDS = 10.0
 DRAIN_SECONDS = 0.1
-MAX_REASON_CHARS = 300
 MAX_CAUSES = 10
 NEVER_SENT = frozenset(("ConnectError", "ConnectTimeout", "ProxyError"))
 """Causes of a failed connection, by the HTTP client's names: there was none to send a request over."""
@@ -129,7 +129,7 @@ def _cause(error: BaseException) -> str:
         if following is None:
             break
         last, cause = cause, following
-    return (str(error.__cause__ or last) or type(error).__name__)[:MAX_REASON_CHARS].rstrip(".").lower()
+    return (str(error.__cause__ or last) or type(error).__name__)[:MAX_CAUSE_CHARS].rstrip(".").lower()
 
 
 def status_failure(
@@ -237,7 +237,7 @@ def shape_of(provider: str) -> Iterator[None]:
         yield
     except (AttributeError, TypeError, LookupError, RecursionError) as error:
         reason = f"{provider}: the reply has not the API's shape: {error}"
-        raise CallFailed(Failure.GARBLED, reason[:MAX_REASON_CHARS]) from error
+        raise CallFailed(Failure.GARBLED, reason[:MAX_CAUSE_CHARS]) from error
 
 
 def _reason(provider: str, failure: Failure, code: str, message: str, key: str) -> str:
@@ -247,15 +247,15 @@ def _reason(provider: str, failure: Failure, code: str, message: str, key: str) 
     said = f"({code}): {message}"
     said = said.replace(key, "[key]") if key else said
     if failure is Failure.QUOTA:
-        return f"{provider}: the account has no credit or quota left {said[:MAX_REASON_CHARS]}"
-    return f"{provider}: {failure.value.replace('_', ' ')} {said[:MAX_REASON_CHARS]}"
+        return f"{provider}: the account has no credit or quota left {said[:MAX_CAUSE_CHARS]}"
+    return f"{provider}: {failure.value.replace('_', ' ')} {said[:MAX_CAUSE_CHARS]}"
 
 
 def _said(body: object) -> tuple[str, str]:
     """Code (or type) and message of an error body: OpenAI's is the inner object, Anthropic's the outer."""
     inner = body.get("error", body) if isinstance(body, dict) else body
     code = (inner.get("code") or inner.get("type") or "") if isinstance(inner, dict) else ""
-    return str(code)[:MAX_REASON_CHARS], explained(inner) or "no reason given"
+    return str(code)[:MAX_CAUSE_CHARS], explained(inner) or "no reason given"
 
 
 def retry_after(headers: Mapping[str, str], now: float) -> float | None:

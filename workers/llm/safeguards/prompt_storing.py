@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prompt_store import KeptCall, PromptStore, prompt_of, reply_key
 from codeconvoy.workers.llm.provider import Call, CallFailed, Origin, Provider, Reply, fingerprint
@@ -19,7 +20,6 @@ AT_ONCE = 64
 """Copies that are being written; what comes beyond that is not kept."""
 CLOSE_SECONDS = 2.0
 """How long the last ones may take when the provider is closed."""
-MAX_REASON_CHARS = 500
 
 
 class StoringProvider(Provider):
@@ -82,7 +82,7 @@ class StoringProvider(Provider):
             prompt=fingerprint(self.name, request),
             reply=reply_key(said),
             outcome=str(came.stop) if isinstance(came, Reply) else came,
-            reason=self._redact(reason)[:MAX_REASON_CHARS],
+            reason=self._redact(reason)[:MAX_QUOTE_CHARS],
             usage=came.usage if isinstance(came, Reply) else None,
             usage_estimated=came.usage_estimated if isinstance(came, Reply) else False,
             request_id=came.request_id if isinstance(came, Reply) else "",

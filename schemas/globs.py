@@ -6,6 +6,8 @@ in `docs`, `docs/**/*.py` also those below, `docs/` everything in it.
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
+from functools import lru_cache
 
 import pathspec
 
@@ -34,7 +36,7 @@ def compile_glob(glob: str, field: str) -> pathspec.GitIgnoreSpec:
     if ".." in glob.split("/"):
         raise BadInput(field, f"{glob!r} leaves the repository (..)", _REMEDY)
     try:
-        spec = pathspec.GitIgnoreSpec.from_lines([glob])
+        spec = _compile(glob)
     except (re.error, ValueError) as error:
         raise BadInput(field, f"{glob!r} is not a glob: {error}", _REMEDY) from error
     if not any(pattern.include for pattern in spec.patterns):
@@ -51,6 +53,20 @@ def compile_globs(globs: Sequence[str], field: str) -> tuple[pathspec.GitIgnoreS
     return tuple(compile_glob(glob, f"{field}[{i}]") for i, glob in enumerate(globs))
 
 
+def matches(globs: Sequence[str], path: str) -> bool:
+    """Whether any of the globs matches a path. An invalid glob matches nothing: a fold must not raise."""
+    for glob in globs:
+        with suppress(re.error, ValueError):
+            if _compile(glob).match_file(path):
+                return True
+    return False
+
+
+@lru_cache(maxsize=1_000)
+def _compile(glob: str) -> pathspec.GitIgnoreSpec:
+    return pathspec.GitIgnoreSpec.from_lines([glob])
+
+
 def is_literal(glob: str) -> bool:
-    """True where a glob has no wildcard: it names one file (or directory) and means just that."""
+    """Whether a glob has no wildcard: it names one file (or directory) and means just that."""
     return not _MAGIC.search(glob)

@@ -41,6 +41,7 @@ from codeconvoy.orchestrator.jobs.by_hand import (
 from codeconvoy.orchestrator.jobs.submit import user_name
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.standalone import merge_files
 from codeconvoy.workers.resolution.three_way import Clash
@@ -99,8 +100,7 @@ def files_of(conflict: OpenConflict) -> str:
     """What a conflict is about, in a few words."""
     if conflict.path or not conflict.job_id:
         return conflict.path or "a commit"
-    more = len(conflict.files) - FILES_SHOWN
-    return ", ".join(conflict.files[:FILES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    return first_names(conflict.files, FILES_SHOWN)
 
 
 def conflict_json(conflict: OpenConflict) -> dict[str, Any]:

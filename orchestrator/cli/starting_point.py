@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.cli.common import counted, plain, stderr
 from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.orchestrator.project.working_tree import WorkingTree, find_root, start_folder
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.workers.git.source import Local, locate, open_source, ref_tip
 
@@ -121,5 +122,4 @@ def project_defaults() -> tuple[Path, JobDefaults]:
 
 
 def _listed(paths: Sequence[str]) -> str:
-    more = f" and {len(paths) - PATHS_SHOWN} more" if len(paths) > PATHS_SHOWN else ""
-    return plain(", ".join(paths[:PATHS_SHOWN])) + more
+    return plain(first_names(paths, PATHS_SHOWN))

@@ -7,16 +7,16 @@ are signed.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
-from codeconvoy.schemas.workspace.path_names import levels
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.command import GitFailed, git, raise_if_full, scratch_repository
@@ -24,7 +24,7 @@ from codeconvoy.workers.git.identity import Identity
 from codeconvoy.workers.git.incoming import Differences
 from codeconvoy.workers.git.signing import recommit
 from codeconvoy.workers.git.source import common_directory
-from codeconvoy.workers.git.trees import GIT_MODES, Files, entry_at, is_utf8
+from codeconvoy.workers.git.trees import GIT_MODES, entry_at
 from codeconvoy.workers.projection.protocol import Change
 
 _REF = "refs/heads/result"
@@ -54,23 +54,10 @@ class Rules:
     """What the repository asks of the files that are written to it."""
 
     attributes: Attributes
-    base: Files
-    """The files that the workspace began with."""
-    changes: Sequence[Change]
-    """All of the workspace."""
-    _committed: frozenset[str] = field(init=False)
+    committed: Container[str]
     """Blobs that people have committed, at any path."""
-    hidden: frozenset[str] = field(init=False)
+    hidden: Container[str]
     """Directories of files that the log can't name."""
-
-    def __post_init__(self) -> None:
-        taken = (one for change in self.changes if change.commit for one in change.files)
-        committed = {after.blob for _, _, after in taken if after is not None}
-        committed |= {entry.blob for entry in self.base.values()}
-        odd = (path for path in self.base if not is_utf8(path))
-        hidden = (level for path in odd for level in levels(path) if level != path)
-        object.__setattr__(self, "_committed", frozenset(committed))
-        object.__setattr__(self, "hidden", frozenset(hidden))
 
     def obstacle(self, path: str, entry: Entry) -> str:
         """Why a file is not written; empty if it is.
@@ -81,7 +68,7 @@ class Rules:
             return "it is a directory of files whose names are not UTF-8"
         if not is_normal(path):  # the log can't name it, so it is from people
             return ""
-        return "" if entry.blob in self._committed else self.attributes.missing_filter(path, entry)
+        return "" if entry.blob in self.committed else self.attributes.missing_filter(path, entry)
 
     def check(self, changes: Sequence[Change]) -> None:
         """Refuse changes that leave a file which can't be written.
@@ -201,8 +188,8 @@ def _subject_and_body(change: Change) -> tuple[str, str]:
     subject, _, body = change.message.strip().partition("\n")
     if trailers.one_line(subject, trailers.MAX_SUBJECT):
         return subject, change.message if len(subject) > trailers.MAX_SUBJECT else body
-    more = f" and {len(change.files) - 1} more" if len(change.files) > 1 else ""
-    done = change.summary or f"change {change.files[0].path}{more}" if change.files else "no files"
+    paths = [file.path for file in change.files]
+    done = change.summary or f"change {first_names(paths, 1)}" if paths else "no files"
     return f"{change.role}: {done}", ""
 
 

@@ -25,9 +25,16 @@ class Lineage:
     base: str
     """The commit that the workspace began with."""
     changes: Sequence[Change]
-    """All of them, in order."""
+    """The changes after `since`, in order."""
     published: Published | None = None
     """The last publication that the log knows."""
+    since: int = 0
+    """The number of published changes that were not read."""
+
+    def after(self, number: int) -> Sequence[Change]:
+        """The changes after this one."""
+        assert number >= self.since, "these changes were not read"
+        return self.changes[number - self.since :]
 
     @property
     def rewritten(self) -> int:
@@ -37,9 +44,11 @@ class Lineage:
     def number_of(self, commit: pygit2.Commit) -> int | None:
         """The change that a commit holds; None if the workspace has not made the commit."""
         found = of_commit(commit)
-        if found is None or found.workspace != self.workspace or not 0 < found.change <= len(self.changes):
+        if found is None or found.workspace != self.workspace:
             return None
-        change = self.changes[found.change - 1]
+        if not 0 < found.change - self.since <= len(self.changes):
+            return None
+        change = self.changes[found.change - self.since - 1]
         return found.change if (found.task, found.job) == (change.task_id, change.job_id) else None
 
     def newest_in(self, repo: pygit2.Repository, tip: str, hidden: Sequence[str] = ()) -> tuple[str, int]:
@@ -58,14 +67,9 @@ class Lineage:
         known, since = [self.base], 0
         if self.published and self.published.commit in repo:
             known, since = [self.published.commit], self.published.change
-        known += self.taken(repo, since)
+        known += [change.commit for change in self.after(since) if change.commit and change.commit in repo]
         own, _ = self.newest_in(repo, tip, known)
         return list(dict.fromkeys((*known, own)))
-
-    def taken(self, repo: pygit2.Repository, since: int, until: int | None = None) -> list[str]:
-        """The commits of people that these changes have taken in."""
-        taken = (change.commit for change in self.changes[since:until])
-        return [commit for commit in taken if commit and commit in repo]
 
 
 def walk(repo: pygit2.Repository, tip: str, hidden: Sequence[str]) -> pygit2.Walker:

@@ -5,6 +5,7 @@ Each rule returns the reason against continuing, in words for the user, or an em
 
 import pygit2
 
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.merged import conflicting_paths, is_merged
@@ -28,10 +29,8 @@ def why_over(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | N
     if dropped := _dropped_commit(repo, base, lineage, tip, ref):
         return f"{base.ref} no longer contains commit {dropped[:12]}, which {base.branch} builds on"
     if tip is not None and (paths := conflicting_paths(repo, tip, ref)):
-        more = f" and {len(paths) - _PATHS_SHOWN} more" if len(paths) > _PATHS_SHOWN else ""
-        return (
-            f"{base.ref} conflicts with {base.branch} in {', '.join(map(ascii, paths[:_PATHS_SHOWN]))}{more}"
-        )
+        named = first_names([*map(ascii, paths)], _PATHS_SHOWN)
+        return f"{base.ref} conflicts with {base.branch} in {named}"
     return ""
 
 

@@ -46,6 +46,13 @@ def entry_at(repo: pygit2.Repository, commit: str, path: str) -> Entry | None:
     return None if isinstance(item, pygit2.Tree) else _entry(item.id, item.filemode)
 
 
+def hides_files(repo: pygit2.Repository, commit: str, path: str) -> bool:
+    """Whether a path is a directory of a commit that has files whose names are not UTF-8."""
+    tree = repo[commit].peel(pygit2.Tree)
+    item = tree[path] if path in tree else None  # noqa: SIM401 - a tree has no `get`
+    return isinstance(item, pygit2.Tree) and not all(map(is_utf8, files_of(repo, str(item.id))))
+
+
 def changed_files(
     repo: pygit2.Repository, before: str, after: str
 ) -> dict[str, tuple[Entry | None, Entry | None]]:

@@ -27,11 +27,11 @@ from codeconvoy.workers.git.selection import (
 )
 from codeconvoy.workers.git.signing import check_signing
 from codeconvoy.workers.git.source import Source, open_source, ref_name
-from codeconvoy.workers.git.trees import is_utf8
+from codeconvoy.workers.git.trees import files_of, is_utf8
 from codeconvoy.workers.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace
-from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files_after
 
 
 async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) -> Proposed:
@@ -98,7 +98,7 @@ async def _select(
 ) -> tuple[Selection, Mapping[str, SeenFile]]:
     """The job's files as they are now, and the existing tests of them."""
     lineage = await access.lineage(view, source)
-    files = await access.files(source, lineage)
+    files = files_after(await asyncio.to_thread(files_of, source.repo, lineage.base), lineage.changes)
     wanted = await asyncio.to_thread(match, files, work.files, work.exclude, work.paths)
     tests = {path: test_path_for(path, work.test_directory) for path in wanted if work.test_directory}
     # Names that are not UTF-8 are in git alone, and are skipped below.
@@ -124,7 +124,7 @@ async def _select(
             skipped=chosen.skipped + existing.skipped,
         )
 
-    with await access.attributes(source, view.name, files) as attributes:
+    with await access.attributes(source, view.name, paths) as attributes:
         return await asyncio.to_thread(choose, attributes), seen
 
 

@@ -7,6 +7,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import Proposed
@@ -18,10 +19,10 @@ from codeconvoy.workers.git.incoming import Lineage, contains, incoming
 from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Source, ref_tip
-from codeconvoy.workers.git.trees import entry_at, files_of
+from codeconvoy.workers.git.trees import entry_at, files_of, hides_files
 from codeconvoy.workers.projection.protocol import Change, SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
-from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files_after
+from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
 _TRIES = 5
 """Publications that others may overtake before the task is put off."""
@@ -59,11 +60,11 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
 async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
     """Open the repository, and restore the pruned commits that the unpublished changes build on."""
     published = view.published
-    changes = await access.workspaces.changes(view.name)
+    changes = await access.workspaces.changes(view.name, published.change if published else 0)
     try:
         source = await asyncio.to_thread(open_base, view.base, access.cache)
-        if published is not None and published.commit in source.repo:
-            changes = changes[published.change :]
+        if published is not None and published.commit not in source.repo:
+            changes = await access.workspaces.changes(view.name)
         if changes:
             taken = [change.commit for change in changes if change.commit]
             await asyncio.to_thread(restore, source, [view.base.commit, *taken], access.cache)
@@ -77,9 +78,8 @@ async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
 def _how_to_get(workspace: str, changes: Sequence[Change]) -> str:
     """Name the files of changes that can't be published, and the command that prints them."""
     paths = sorted({path for change in changes if not change.commit for path, _, _ in change.files})
-    more = f" and {len(paths) - _MAX_NAMED} more" if len(paths) > _MAX_NAMED else ""
     command = f"convoy state --workspace {workspace} --raw PATH"
-    return f"`{command}` prints each unpublished file: {', '.join(paths[:_MAX_NAMED])}{more}"
+    return f"`{command}` prints each unpublished file: {first_names(paths, _MAX_NAMED)}"
 
 
 async def _take_in_ref(
@@ -89,7 +89,7 @@ async def _take_in_ref(
     tip = ref_tip(source, view.base.ref)
     if tip is None or not contains(source.repo, tip, view.base.commit):
         return None, ""
-    reason = await access.take_in(source, await access.lineage(view, source), tip, view.base.ref)
+    reason = await access.take_in(source, await access.unpublished(view, source), tip, view.base.ref)
     return (None, f"without {view.base.ref} at {tip[:12]}: {reason}") if reason else (tip, "")
 
 
@@ -97,9 +97,11 @@ async def _publish(
     access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None, ref: str | None
 ) -> Published | None:
     """Write the changes that the branch doesn't hold yet, and move it. None if it has moved meanwhile."""
-    lineage = await access.lineage(view, source)
+    lineage = await access.unpublished(view, source)
+    if tip and view.published and lineage.since and not contains(source.repo, tip, view.published.commit):
+        return None  # another worker has published since the tip was read
     start, number = await asyncio.to_thread(_start, lineage, source, tip)
-    changes = list(_unwritten(source, start, lineage.changes[number:]))
+    changes = list(_unwritten(source, start, lineage.after(number)))
     commit = tip if tip is not None and contains(source.repo, tip, start) else start
     is_deleted = tip is None and number > 0
     if changes or is_deleted:
@@ -152,11 +154,13 @@ async def _write(
     ref: str | None,
 ) -> str:
     """Write a commit for each change. The last one contains the branch's present tip."""
-    repo, workspace = source.repo, lineage.workspace
-    base = await asyncio.to_thread(files_of, repo, lineage.base)
-    files = files_after(base, lineage.changes)
-    with await access.attributes(source, workspace, files) as attributes:
-        rules = Rules(attributes, base, lineage.changes)
+    repo, paths = source.repo, {path for change in changes for path, _, _ in change.files}
+    with await access.attributes(source, lineage.workspace, paths) as attributes:
+        is_filtered = any(map(attributes.filter_of, paths))
+        committed = await _committed_blobs(access, source, lineage) if is_filtered else ()
+        rules = Rules(
+            attributes, committed, {path for path in paths if hides_files(repo, lineage.base, path)}
+        )
         rules.check(changes)
         commit = start
         for at in range(0, len(changes), _BATCH):
@@ -177,6 +181,14 @@ async def _write(
             if any(map(is_normal, squashed or ())):
                 commit = await merge(commit, ref)
     return commit
+
+
+async def _committed_blobs(access: WorkspaceAccess, source: Source, lineage: Lineage) -> set[str]:
+    """The blobs of the base commit, and of all commits that the workspace has taken in."""
+    base = await asyncio.to_thread(files_of, source.repo, lineage.base)
+    changes = await access.workspaces.changes(lineage.workspace)
+    taken = (after for change in changes if change.commit for _, _, after in change.files)
+    return {entry.blob for entry in (*base.values(), *taken) if entry}
 
 
 async def _write_batch(

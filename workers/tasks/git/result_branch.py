@@ -50,7 +50,7 @@ async def take_in_branch(
     """
     if tip is None:
         return ""
-    known, lineage = view.published, await access.lineage(view, source)
+    known, lineage = view.published, await access.unpublished(view, source)
     if known is None or not known.change or contains(source.repo, tip, known.commit):
         return await access.take_in(source, lineage, tip, view.base.branch)
     await asyncio.to_thread(_check_not_reset, source, view, known, tip)

@@ -2,7 +2,7 @@
 
 import asyncio
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -18,15 +18,15 @@ from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import IN_GIT, MAX_PROPOSAL_BYTES, Edit, ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.bus.tracing import OFF, Tracing
-from codeconvoy.workers.git.attributes import Attributes
+from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.incoming import Differences, Lineage, incoming, walk
 from codeconvoy.workers.git.pruned import protect
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
-from codeconvoy.workers.git.trailers import one_line
-from codeconvoy.workers.git.trees import Files, files_of
+from codeconvoy.workers.git.trailers import one_line, text_of
+from codeconvoy.workers.git.trees import Files, is_utf8
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
@@ -70,30 +70,26 @@ class WorkspaceAccess:
         await self.writer.append(record)
         await self.workspaces.catch_up(record.workspace)
 
-    async def lineage(self, view: WorkspaceView, source: Source) -> Lineage:
-        """The workspace's changes, and where they stand in its repository: with the commits that they have
-        taken in, unless these are lost."""
-        changes = await self.workspaces.changes(view.name, 0, view.changes)
+    async def lineage(self, view: WorkspaceView, source: Source, since: int = 0) -> Lineage:
+        """Read the workspace's changes, and fetch the commits that they have taken in."""
+        changes = await self.workspaces.changes(view.name, since, view.changes)
         taken = [change.commit for change in changes if change.commit]
         await asyncio.to_thread(fetch_commits, source, taken)
-        return Lineage(view.name, view.base.commit, changes, view.published)
+        return Lineage(view.name, view.base.commit, changes, view.published, since)
 
-    async def attributes(self, source: Source, workspace: str, files: Files) -> Attributes:
-        """What the workspace's `.gitattributes` files say."""
-        read = await self.read(source, workspace, attribute_files(files))
-        return Attributes({path: file.content for path, file in read.items() if file.content is not None})
+    async def unpublished(self, view: WorkspaceView, source: Source) -> Lineage:
+        """As `lineage`, without the changes whose published commits the repository still has."""
+        known = view.published
+        return await self.lineage(view, source, known.change if known and known.commit in source.repo else 0)
 
-    async def read(self, source: Source, workspace: str, paths: Sequence[str]) -> Mapping[str, SeenFile]:
-        """Files as they are now, with their contents, also those that are only in git."""
-        snapshot = await self.workspaces.snapshot(workspace, paths)
-        wanted = {file.entry.blob for file in snapshot.files.values() if is_in_git(file) and file.entry}
+    async def attributes(self, source: Source, workspace: str, paths: Iterable[str]) -> Attributes:
+        """Read the workspace's `.gitattributes` files that apply to these paths."""
+        seen = (await self.workspaces.snapshot(workspace, names_above(filter(is_utf8, paths)))).files
+        entries = {path: file.entry for path, file in seen.items() if file.entry}
+        files = [seen[path] for path in attribute_files(entries)]
+        wanted = {entries[file.path].blob for file in files if is_in_git(file)}
         blobs = await asyncio.to_thread(read_blobs, source.repo, wanted)
-        return {file.path: file for file in fill(snapshot.files.values(), blobs)}
-
-    async def files(self, source: Source, lineage: Lineage) -> dict[str, Entry]:
-        """All files of the workspace, also those that the log can't name."""
-        base = await asyncio.to_thread(files_of, source.repo, lineage.base)
-        return files_after(base, lineage.changes)
+        return Attributes({file.path: file.content or b"" for file in fill(files, blobs)})
 
     async def take_in(self, source: Source, lineage: Lineage, tip: str, origin: str = "") -> str:
         """Propose what a commit of people brings, once. Gives the reason if it is not in the workspace.
@@ -164,8 +160,7 @@ class WorkspaceAccess:
     async def _edits(self, source: Source, lineage: Lineage, found: Differences) -> Sequence[Edit]:
         paths = [path for path in found if is_normal(path)]
         snapshot = await self.workspaces.snapshot(lineage.workspace, paths)
-        files = await self.files(source, lineage)
-        with await self.attributes(source, lineage.workspace, files) as attributes:
+        with await self.attributes(source, lineage.workspace, paths) as attributes:
             return await asyncio.to_thread(edits_of, source.repo, found, snapshot.files, attributes)
 
     async def _proposed(
@@ -194,7 +189,7 @@ def _take_in_id(lineage: Lineage, commit: str) -> str:
 def _author_and_subject(repo: pygit2.Repository, commit: str) -> tuple[str, str]:
     found = repo[commit].peel(pygit2.Commit)
     name = found.author.raw_name.decode("utf-8", "replace")
-    subject = found.raw_message.decode("utf-8", "replace").partition("\n")[0]
+    subject = text_of(found).partition("\n")[0]
     return one_line(name, 100), one_line(subject, 200)
 
 

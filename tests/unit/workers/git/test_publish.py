@@ -463,3 +463,13 @@ def test_environment_variables_don_t_lead_elsewhere(
     monkeypatch.delenv("GIT_DIR")
     assert contents(repo)["a.py"] == b"1\n"
     assert "elsewhere" not in os.listdir(tmp_path)
+
+
+def test_publishing_reads_no_change_that_is_published(repo, world):
+    world.edit({"a.py": b"1\n"})
+    world.publish()
+    world.log.landed[0] = None
+    world.edit({"a.py": b"2\n"})
+    commit(repo, {"new.py": b"n\n"})
+    world.publish()
+    assert contents(repo) == {**FILES, "a.py": b"2\n", "new.py": b"n\n"}

@@ -8,6 +8,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
+from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
@@ -17,8 +18,8 @@ from codeconvoy.workers.repo_map.mapper import Mapper, RedisMaps
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
-from codeconvoy.workers.tasks.coding_agent_tasks import CodingAgentTasks
-from codeconvoy.workers.tasks.coding_agent_work import Tools
+from codeconvoy.workers.tasks.coding.executor import CodingAgentTasks
+from codeconvoy.workers.tasks.coding.runs import Tools
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.git.git_tasks import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
@@ -69,16 +70,24 @@ def _coding_agent_handler(
     parts: WorkerParts, role: Role, credentials: Credentials, chain: Chain
 ) -> TaskHandler:
     program, _ = coding_agent(role, credentials)
-    activities = RedisActivities(parts.redis, parts.redis_prefix)
-    user = UserSetup(os.environ, parts.own_machine)
-    tools = Tools(
-        program, role.prompt, parts.workspaces, parts.writer, activities, parts.agent_id, parts.redact, user
-    )
     proxy = ModelProxy(
         program.model, agent_access(role, credentials), chain, has_internet=program.has_internet
     )
-    tasks = CodingAgentTasks(tools, parts.files, proxy, parts.records, _preparations(parts))
-    return parts.handler(tasks)
+    tools = Tools(
+        program,
+        role.prompt,
+        parts.workspaces,
+        parts.records,
+        Checkouts(parts.files),
+        _preparations(parts),
+        proxy,
+        parts.writer,
+        RedisActivities(parts.redis, parts.redis_prefix),
+        parts.agent_id,
+        parts.redact,
+        UserSetup(os.environ, parts.own_machine),
+    )
+    return parts.handler(CodingAgentTasks(tools))
 
 
 def _preparations(parts: WorkerParts) -> Preparations:

@@ -64,6 +64,10 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.roles.agents": ("workers.roles.factory",),
     "workers.roles.role": ("schemas.roles", "workers.agents.contract", "workers.agents.old_contract"),
     "workers.roles.validators": ("workers.agents.validators",),
+    "workers.tasks.coding_agent_check": ("workers.tasks.coding.check",),
+    "workers.tasks.coding_agent_drafts": ("workers.tasks.coding.drafts",),
+    "workers.tasks.coding_agent_tasks": ("workers.tasks.coding.executor",),
+    "workers.tasks.coding_agent_work": ("workers.tasks.coding.editing",),
 }
 """The modules that hold the names of each old one now. A package that has moved needs a row, too."""
 

@@ -89,6 +89,10 @@ class Edits:
     files: tuple[FileEdit, ...]
     summary: str = ""
     usage: Usage | None = None
+    message: str = ""
+    """The whole commit message; empty: the summary, or else the goal."""
+    reply: str = ""
+    """The agent's answer to the user."""
 
 
 @dataclass(frozen=True, slots=True)

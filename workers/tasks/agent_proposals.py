@@ -1,17 +1,20 @@
-"""Makes a proposal of what an agent answers."""
+"""Makes a proposal of an agent's answer, for models, programs and coding agents alike."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from posixpath import basename
+
+from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.step import strategies_for
-from codeconvoy.schemas.proposals import Edit, Proposed
+from codeconvoy.schemas.proposals import Edit, Judged, Proposed
 from codeconvoy.schemas.results import Planned, Result, Reviewed, Worked
-from codeconvoy.schemas.tasks import EditWork, PlanWork, ReviewWork, TestWork
+from codeconvoy.schemas.tasks import EditWork, PlanWork, ReviewWork, Task, TestWork
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
 from codeconvoy.workers.agents.validators import writable
+from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.resolution.losses import is_repeated
 from codeconvoy.workers.resolution.object_store import file_entry, object_store
@@ -20,55 +23,79 @@ MAX_COMMENTS = 50
 MAX_COMMENT_CHARS = 2_000
 
 
-def propose(context: Context, answer: Answer, lens: str, agent_id: str, seconds: float) -> Proposed:
-    """The proposal that an answer comes to.
-
-    Args:
-        context: what the agent was shown.
-        answer: what it answered.
-        lens: what the role's reviewers look for.
-        agent_id: who answered.
-        seconds: how long that took.
+def proposal_of(
+    task: Task,
+    answer: Answer,
+    agent_id: str,
+    snapshot: int,
+    edits: Sequence[Edit] = (),
+    reads: Mapping[str, int] | None = None,
+) -> Proposed:
+    """Return the proposal for an answer. `reads` maps each file to the snapshot in which it was read.
 
     Raises:
-        AgentError: it is no answer to this kind of work, or it edits what it may not.
+        AgentError: the answer does not fit the kind of work.
     """
-    task = context.task
-    result, edits = _result(context, answer, lens), tuple(_edits(context, answer))
-    edited = {edit.path for edit in edits}
-    shown = [file.path for file in (context.file, *context.others) if file.path]
+    read = [Judged(path=path, snapshot=number) for path, number in (reads or {}).items()]
     return Proposed(
-        snapshot=context.snapshot,
-        edits=edits,
-        reads=tuple(path for path in shown if path not in edited),
+        snapshot=snapshot,
+        edits=tuple(edits),
+        reads=tuple(file.path for file in read if file.snapshot == snapshot),
+        earlier=tuple(file for file in read if file.snapshot != snapshot),
         terms=task.terms,
-        result=result,
+        result=_result(task, answer),
         agent_id=agent_id,
         role=task.role,
         summary=answer.summary if isinstance(answer, Edits) else "",
-        message=(answer.summary.strip() or task.goal) if isinstance(answer, Edits) else "",
+        message=(answer.message or answer.summary.strip() or task.goal) if isinstance(answer, Edits) else "",
         usage=answer.usage,
-        seconds=seconds,
     )
 
 
-def _result(context: Context, answer: Answer, lens: str) -> Result:
-    match context.task.work, answer:
+def edit_of(task: Task, change: FileChange, found_at: int) -> Edit:
+    """Return the edit of one file, whose earlier content is at the offset `found_at`."""
+    before, after = change.before, change.after
+    return Edit(
+        path=change.path,
+        base=before,
+        result=after,
+        found_at=found_at,
+        content=None if before and after and before.blob == after.blob else change.content,
+        strategies=strategies_for(task.overrides, change.path),
+    )
+
+
+def propose(context: Context, answer: Answer, agent_id: str, seconds: float) -> Proposed:
+    """Return the proposal of an agent that has no checkout, and has read only its context.
+
+    Raises:
+        AgentError: the answer does not fit the kind of work, or edits a file outside the task.
+    """
+    edits = tuple(_edits(context, answer))
+    skipped = {"", *(edit.path for edit in edits)}
+    reads = {one.path: context.snapshot for one in (context.file, *context.others) if one.path not in skipped}
+    return replace(
+        proposal_of(context.task, answer, agent_id, context.snapshot, edits, reads), seconds=seconds
+    )
+
+
+def _result(task: Task, answer: Answer) -> Result:
+    match task.work, answer:
         case PlanWork(), Plan(tasks=tasks):
             return Planned(tasks=tasks)
-        case ReviewWork(), Vote(approved=approved, comments=comments):
+        case ReviewWork(lens=lens), Vote(approved=approved, comments=comments):
             cut = tuple(comment[:MAX_COMMENT_CHARS] for comment in comments[:MAX_COMMENTS])
             return Reviewed(approved=approved, lens=lens, comments=cut)
-        case EditWork(), Edits():
-            return Worked()
+        case EditWork(), Edits(reply=reply):
+            return Worked(summary=reply)
         case TestWork(), Edits():
             return Worked(is_test=True)
-    raise AgentError(f"{type(answer).__name__} is no answer to {type(context.task.work).__name__}")
+    raise AgentError(f"{type(answer).__name__} is no answer to {type(task.work).__name__}")
 
 
 def _edits(context: Context, answer: Answer) -> Iterator[Edit]:
     """The edits of an answer, but for those that change nothing or were made before."""
-    if not isinstance(answer, Edits):
+    if not isinstance(answer, Edits) or not isinstance(context.task.work, EditWork | TestWork):
         return
     shown = {file.path: file for file in (context.file, *context.others)}
     allowed = writable(context)
@@ -82,14 +109,8 @@ def _edits(context: Context, answer: Answer) -> Iterator[Edit]:
             continue
         new_mode = Mode.EXECUTABLE if file.path in scripts else Mode.FILE
         mode = before.entry.mode if before.entry is not None else new_mode
-        yield Edit(
-            path=file.path,
-            base=before.entry,
-            result=None if file.content is None else Entry(blob=blob_id(file.content), mode=mode),
-            found_at=before.offset,
-            content=file.content,
-            strategies=strategies_for(context.task.overrides, file.path),
-        )
+        after = None if file.content is None else Entry(blob=blob_id(file.content), mode=mode)
+        yield edit_of(context.task, FileChange(file.path, before.entry, after, file.content), before.offset)
 
 
 def _moved_scripts(shown: Mapping[str, SeenFile], files: Sequence[FileEdit]) -> Collection[str]:

@@ -81,7 +81,7 @@ class AgentTasks(Executor):
             if answer is not None:
                 if context.former is not None and not context.former.has_landed:
                     self._calls.wasted(task.role, context.former.tokens)
-                return propose(context, answer, self._role.lens, self._agent_id, clock() - began)
+                return propose(context, answer, self._agent_id, clock() - began)
             self._calls.wasted(task.role, spent.used)
         raise AssertionError("the last try is not begun again")
 

@@ -1,64 +1,39 @@
-"""Judges whether a coding agent has done its task.
-
-By its last event and its edits: an exit status of 0 is also that of an agent that was allowed nothing.
-"""
+"""Judges a coding agent's edits. Its exit status is not enough: that is 0 even if every edit was denied."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from textwrap import shorten
 
-from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.globs import compile_globs
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding import messages
-from codeconvoy.workers.agents.coding.presets import Preset
-from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.coding.run import Objection
+from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
-from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
+from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Checkout, Collected
+from codeconvoy.workers.checkouts.side_work import find_side_work, find_undone
+from codeconvoy.workers.resolution.validate import unreadable
 
 _MAX_NAMED_CHARS = 1_200
 """A job cuts long reasons, and the command that prints the patch comes after the paths."""
 
 
-@dataclass(frozen=True, slots=True)
-class Ended:
-    """How the program has ended."""
-
-    progress: Progress
-    exit_code: int = 0
-    errors: str = ""
-    """The end of its stderr."""
-    timed_out: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Objection:
-    """Why work is not done yet."""
-
-    reason: str
-    """For people."""
-    message: str
-    """For the agent, which gets another chance."""
-    is_final: bool = False
-    """If the agent does not mend it in this round, no further round is paid for."""
-
-
-def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
-    """Why the program could not work at all; None if it has come to its own end."""
-    progress, title = ended.progress, preset.title
-    said = (progress.failure or ended.errors.strip()[-MAX_QUOTE_CHARS:] or progress.step).strip()
-    if progress.failure:
-        return AgentError(f"{title}: {progress.failure[:MAX_QUOTE_CHARS]}", retryable=True)
-    if ended.timed_out:
-        return AgentError(f"{title} was not done in time", retryable=True)
-    has_ended = progress.has_ended if preset.events is not None else ended.exit_code == 0
-    if not has_ended:
-        return AgentError(
-            f"{title} ended with exit status {ended.exit_code}: {said or 'no reason'}", retryable=True
-        )
-    return None
+def judge_edits(
+    task: Task, ended: Ended, checkout: Checkout, made: Collected, conflicts: Mapping[str, str]
+) -> Objection | None:
+    """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
+    if undone := find_undone(checkout, made.edits):
+        return outdated_branch(undone, checkout.commits[-1])
+    if aside := find_side_work(checkout, made.edits):
+        return unapplied_work(aside)
+    flaws = {path: [messages.old_version(reason)] for path, reason in conflicts.items()}
+    for edit in made.edits:
+        if edit.content is not None:
+            before = checkout.content_of(edit.path)
+            if found := unreadable(edit.path, edit.content, () if before is None else (before,)):
+                flaws.setdefault(edit.path, []).extend(found)
+    return objection_to(task, ended, made, flaws)
 
 
 def objection_to(

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from codeconvoy.workers.agents.coding import messages
-from codeconvoy.workers.agents.coding.judgement import Ended
 from codeconvoy.workers.agents.coding.presets import Preset, encode_message
 from codeconvoy.workers.agents.coding.printed_events import Progress, progress_after
 from codeconvoy.workers.sandbox.session import Session
@@ -38,6 +37,17 @@ Raises an error if the agent has to stop.
 """
 
 
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """The state of an agent's program at the end of a turn."""
+
+    progress: Progress
+    exit_code: int = 0
+    errors: str = ""
+    """The end of the program's stderr."""
+    timed_out: bool = False
+
+
 @dataclass(slots=True)
 class AgentTurn:
     """Watches one run of an agent's program."""
@@ -52,8 +62,8 @@ class AgentTurn:
     progress: Progress = field(default_factory=Progress)
     pending: str = ""
     """A message for which the program was interrupted: its session goes on with it."""
-    was_asked: bool = False
-    """Whether it goes on, because nothing came from it: that happens once."""
+    was_nudged: bool = False
+    """The agent was idle and has been asked to continue, which happens only once."""
     is_stuck: bool = False
 
     async def run(self, stdin: bytes) -> Ended:
@@ -99,11 +109,11 @@ class AgentTurn:
             if works or self.is_waiting():
                 events, cpu, since = self.progress.events, cpu + computed, clock()
             elif clock() - since > patience:
-                if has_ended or self.was_asked or not await self._tell(messages.NUDGE):
+                if has_ended or self.was_nudged or not await self._tell(messages.NUDGE):
                     self.is_stuck = not has_ended
                     await self.session.kill()
                     return
-                since, self.was_asked = clock(), True
+                since, self.was_nudged = clock(), True
 
     async def _tell(self, message: str) -> bool:
         """Tell the agent something: on its stdin, or by interrupting it. False if neither is possible."""

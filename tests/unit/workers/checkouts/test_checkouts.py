@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
-from codeconvoy.workers.agents.coding.judgement import Ended, objection_to
+from codeconvoy.workers.agents.coding.judgement import objection_to
 from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.content_file import ContentFile

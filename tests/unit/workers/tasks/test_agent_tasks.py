@@ -240,7 +240,7 @@ def test_a_moved_script_stays_executable(path, content, mode):
         EditWork(also=("run", path, "b.py")), others=(script, SeenFile(path), SeenFile("b.py"))
     )
     files = {"run": None, path: content, "a.py": None, "b.py": shown.file.content}
-    proposed = propose(shown, Edits(tuple(FileEdit(*file) for file in files.items()), "move"), "", "r/1", 0)
+    proposed = propose(shown, Edits(tuple(FileEdit(*file) for file in files.items()), "move"), "r/1", 0)
     assert {one.path: one.result.mode for one in proposed.edits if one.result} == {
         path: mode,
         "b.py": Mode.FILE,

@@ -12,14 +12,14 @@ import pytest
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
-from codeconvoy.workers.agents.coding.judgement import Ended
 from codeconvoy.workers.agents.coding.presets import PresetValues, presets, start_of
 from codeconvoy.workers.agents.coding.program import paths_of
 from codeconvoy.workers.agents.coding.program_check import check_program
+from codeconvoy.workers.agents.coding.run import AgentRun
+from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.roles.factory import coding_agent
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support import contexts
 
@@ -173,19 +173,9 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
 
     async def run() -> Ended:
         async with await open_sandbox(Limits(), toolchains=find_toolchains(os.environ)) as sandbox:
-            work = AgentWork(
-                tools=Tools(coding_agent(own, KEYS)[0], "", none, none, none, "a"),
-                task=contexts.edit().task,
-                begun=none,
-                sandbox=sandbox,
-                checkout=SimpleNamespace(tree=SimpleNamespace(shared=())),  # type: ignore[arg-type]
-                check=none,
-                calls=SimpleNamespace(failure=None),  # type: ignore[arg-type]
-                url="",
-                variables={},
-                prepared=None,
-            )
-            return await work._turns("")
+            checkout, calls = SimpleNamespace(tree=SimpleNamespace(shared=())), SimpleNamespace(failure=None)
+            agent = AgentRun(coding_agent(own, KEYS)[0], contexts.edit().task, sandbox, checkout, calls, none)
+            return await agent._run_turn("", "", None)
 
     ended = asyncio.run(run())
     assert (ended.exit_code, ended.progress.step) == (0, str(agent)), ended.errors

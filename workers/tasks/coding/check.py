@@ -14,9 +14,9 @@ class AgentCheck:
     """The check of a workspace, as a job's agents run it."""
 
     command: str
-    """Empty: there is none."""
+    """The check; empty if the workspace has none."""
     seconds: float
-    """For one run."""
+    """The time limit of one run."""
     commands: SnapshotCommands
     prepare: str = ""
     """The job's command that installs dependencies."""

@@ -14,11 +14,12 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.agents.coding.run import MAX_SESSION_BYTES, AgentRun
 from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.projection.draft_parts import join_draft
-from codeconvoy.workers.tasks import coding_agent_tasks
-from codeconvoy.workers.tasks.coding_agent_tasks import CodingAgentTasks, run_and_keep
-from codeconvoy.workers.tasks.coding_agent_work import MAX_SESSION_BYTES, AgentWork, Tools
+from codeconvoy.workers.redact import BY_SHAPE
+from codeconvoy.workers.tasks.coding import drafts
+from codeconvoy.workers.tasks.coding.editing import EditRound
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from tests.support import contexts
 from tests.support.workspaces import edit
@@ -41,16 +42,16 @@ class Results:
     async def close(self) -> None: ...
 
 
-class Done(AgentWork):
+class Done(EditRound):
     """The work of an agent that has ended."""
 
     error: Exception | None = None
 
-    async def run(self, former: StoredResult | None) -> Proposed:
+    async def complete(self, former: StoredResult | None) -> Proposed:
         if self.error is not None:
             raise self.error
-        assert self.proposed is not None
-        return self.proposed
+        assert self._proposed is not None
+        return self._proposed
 
 
 def done(home: Path, results: Results, proposed: Proposed, conversation: int = 10) -> Done:
@@ -60,29 +61,21 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
     writer = ProposalWriter(None, results, CODEC.encode, "p", "r", "j", "w", lambda: 1)  # type: ignore[arg-type]
     program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
     none: Any = None
-    return Done(
-        tools=Tools(program, "", none, writer, none, "a"),
-        task=contexts.edit().task,
-        begun=none,
-        sandbox=SimpleNamespace(home=home),  # type: ignore[arg-type]
-        checkout=none,
-        check=none,
-        calls=none,
-        url="",
-        variables={},
-        prepared=None,
-        session_id="s1",
-        proposed=proposed,
+    agent = AgentRun(
+        program, contexts.edit().task, SimpleNamespace(home=home), none, none, none, session_id="s1"
     )
+    work = Done(SimpleNamespace(program=program, writer=writer, redact=BY_SHAPE), agent, none)
+    work._proposed = proposed
+    return work
 
 
 def made(size: int = 10, summary: str = "done") -> Proposed:
     return Proposed(snapshot=1, edits=(edit("a", None, b"x" * size),), result=Worked(), summary=summary)
 
 
-def run(work: AgentWork, seconds: float = 60) -> Proposed:
+def run(work: EditRound, seconds: float = 60) -> Proposed:
     async def until_done() -> Proposed:
-        return await run_and_keep(work, None, asyncio.get_running_loop().time() + seconds)
+        return await work.complete_and_store(None, asyncio.get_running_loop().time() + seconds)
 
     return asyncio.run(until_done())
 
@@ -97,7 +90,7 @@ def test_a_draft_that_is_too_large_for_one_record_is_stored_whole(tmp_path: Path
 
 
 def test_a_draft_waits_for_the_broker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(coding_agent_tasks, "STORE_SECONDS", (0, 0))
+    monkeypatch.setattr(drafts, "STORE_SECONDS", (0, 0))
     results, proposed = Results(failures=5), made()
     assert run(done(tmp_path, results, proposed)) == proposed
     assert [draft.session is not None for draft in results.stored] == [True]
@@ -135,7 +128,7 @@ def test_a_restarted_worker_goes_on_from_edits_without_their_conversation(
     async def draft(task_id: str) -> StoredResult:
         return results.stored[0]
 
-    me: Any = SimpleNamespace(_tools=work.tools, _records=SimpleNamespace(draft=draft))
+    work.tools.records = SimpleNamespace(draft=draft)
     task = replace(work.task, round=round_)
     assert results.stored[0].session is None
-    assert asyncio.run(CodingAgentTasks._former(me, task)) == results.stored[0]
+    assert asyncio.run(drafts.load_draft(work.tools, task)) == results.stored[0]

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
+from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from tests.support.checkout_world import CheckoutWorld, collect
 

@@ -15,13 +15,13 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.proposals import StoredResult, Terms
 from codeconvoy.schemas.tasks import EarlierProposal, EditWork
-from codeconvoy.workers.agents.coding.judgement import Ended
 from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.agents.coding.printed_events import Progress
-from codeconvoy.workers.agents.coding.progress import Activity, Begun, RedisActivities
-from codeconvoy.workers.tasks import coding_agent_work
-from codeconvoy.workers.tasks.coding_agent_check import AgentCheck
-from codeconvoy.workers.tasks.coding_agent_work import AgentWork, Tools
+from codeconvoy.workers.agents.coding.run import AgentRun
+from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.tasks.coding import editing
+from codeconvoy.workers.tasks.coding.check import AgentCheck
+from codeconvoy.workers.tasks.coding.editing import EditRound
 from tests.support import contexts
 from tests.support.checkout_world import CheckoutWorld, as_agent
 
@@ -33,22 +33,16 @@ def two(first: int, last: int) -> bytes:
     return b"first = %d\n\n\n\nlast = %d\n" % (first, last)
 
 
-class Scripted(AgentWork):
+class Scripted(AgentRun):
     """Does what a test says, with its checkout."""
 
     script: Script
     told: str
 
-    async def _turns(self, message: str) -> Ended:
+    async def _run_turn(self, description, message, news) -> Ended:
         self.told = message
         self.script(self.checkout.path)
         return Ended(Progress(has_ended=True, summary="Done"))
-
-
-class Unseen(RedisActivities):
-    """Nobody looks what the agents do."""
-
-    async def write(self, task_id: str, activity: Activity) -> None: ...
 
 
 class Agent:
@@ -66,11 +60,11 @@ class Agent:
     def do_round(self, script: Script) -> AnswerKind:
         """Do the next round. Gives the answer to its proposal."""
         work = self.begin(script)
-        payload = asyncio.run(work.run(self.former))
-        self.told = work.told
+        payload = asyncio.run(work.complete(self.former))
+        self.told = work.run.told
         record = self.world.record(payload, self.task.task_id)
         record = replace(record, round=self.task.round)
-        self.former = StoredResult(proposal=record, session=work._session())
+        self.former = StoredResult(proposal=record, session=work.run.read_session(work._known))
         self.world.log.add(record)
         answer = self.world.log.workspace.round(self.task.task_id).answer
         assert answer is not None
@@ -91,14 +85,14 @@ class Agent:
 
         work = self.begin(stop)
         with pytest.raises(AgentError, match="stopped"):
-            asyncio.run(work.run(self.former))
-        draft = asyncio.run(work._proposed(asyncio.run(work.checkout.collect())))
+            asyncio.run(work.complete(self.former))
+        draft = asyncio.run(work._propose(asyncio.run(work.checkout.collect())))
         record = replace(self.world.record(draft, self.task.task_id), round=self.task.round)
-        self.former = StoredResult(proposal=record, is_draft=True, session=work._session())
+        self.former = StoredResult(proposal=record, is_draft=True, session=work.run.read_session(work._known))
         self.task = replace(self.task, round=self.task.round - 1)
         rmtree(work.checkout.path)
 
-    def begin(self, script: Script) -> Scripted:
+    def begin(self, script: Script) -> EditRound:
         """Make the checkout of the next round."""
         self.task = replace(self.task, round=self.task.round + 1)
         log, none = self.world.log, None  # type: Any, Any
@@ -114,22 +108,18 @@ class Agent:
         else:
             checkout, conflicts = asyncio.run(checkouts.reopen(directory, self.former, newest))
         program: Any = SimpleNamespace(preset=presets()["claude-code"])
-        work = Scripted(
-            tools=Tools(program, "", log, none, Unseen(none, ""), "a"),
-            task=self.task,
-            begun=Begun(newest),
-            sandbox=SimpleNamespace(home=session.parents[3]),  # type: ignore[arg-type]
-            checkout=checkout,
-            conflicts=conflicts,
-            check=AgentCheck("", 1, none),
-            calls=SimpleNamespace(spent=None, failure=None, has_new_reply=True, waiting=""),  # type: ignore[arg-type]
-            url="",
-            variables={},
-            prepared=None,
-            session_id="s",
+        sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)
+        run = Scripted(
+            program, self.task, sandbox, checkout, calls, none, conflicts=conflicts, session_id="s"
         )
-        work.script = script
-        return work
+        run.script = script
+        return EditRound(
+            SimpleNamespace(instructions="", workspaces=log, agent_id="a"), run, AgentCheck("", 1, none)
+        )
+
+
+def follow(work):
+    return asyncio.run(work._follow_workspace(asyncio.run(work.checkout.collect())))
 
 
 def read(root: Path) -> None:
@@ -322,7 +312,7 @@ def unavailable_once(agent: Agent, call: str, monkeypatch: pytest.MonkeyPatch) -
 def test_finished_work_is_proposed_when_redis_is_back(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(coding_agent_work, "READ_SECONDS", (0, 0))
+    monkeypatch.setattr(editing, "READ_SECONDS", (0, 0))
     agent = Agent(tmp_path)
     unavailable_once(agent, "versions", monkeypatch)
     assert agent.do_round(lambda root: (root / "a.py").write_text("x = 10\n")) is AnswerKind.LANDED
@@ -336,8 +326,8 @@ def test_an_agent_works_on_without_redis_and_gets_its_news_later(
     read(work.checkout.path)
     agent.world.edit({"config.py": b"LIMIT = 99\n"})
     unavailable_once(agent, "changes", monkeypatch)
-    assert asyncio.run(work._news(Progress())) == ""
-    assert "config.py" in asyncio.run(work._news(Progress()))
+    assert follow(work) == ""
+    assert "config.py" in follow(work)
 
 
 def test_a_round_that_can_t_begin_keeps_the_draft_of_the_one_before(
@@ -348,8 +338,8 @@ def test_a_round_that_can_t_begin_keeps_the_draft_of_the_one_before(
     work = agent.begin(read)
     unavailable_once(agent, "changes", monkeypatch)
     with pytest.raises(Unavailable):
-        asyncio.run(work.run(agent.former))
-    asyncio.run(work.keep())  # there is no writer: it would fail
+        asyncio.run(work.complete(agent.former))
+    asyncio.run(work._store_draft())  # there is no writer: it would fail
 
 
 def test_a_rebased_draft_keeps_newer_edits_that_its_agent_has_not_read(tmp_path):
@@ -373,16 +363,32 @@ def begin_after(tmp_path, script):
 def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
     _, work = begin_after(tmp_path, "echo x > half; git stash -u; c rest")
     with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):
-        asyncio.run(work.run(None))
-    assert "git stash drop" in work.told
+        asyncio.run(work.complete(None))
+    assert "git stash drop" in work.run.told
 
 
 def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
     agent, work = begin_after(tmp_path, "c mine; git switch -c try")
     agent.world.edit({"theirs": b"1\n"})
-    asyncio.run(work._news(Progress()))
+    follow(work)
     as_agent(work.checkout, "git switch main; git branch -D try")
     agent.world.edit({"later": b"1\n"})
-    asyncio.run(work._news(Progress()))
-    work.script = lambda root: "`git merge" in work.told and as_agent(work.checkout, work.told.split("`")[1])
-    assert [edit.path for edit in asyncio.run(work.run(None)).edits] == ["mine"]
+    follow(work)
+    work.run.script = lambda root: (
+        "`git merge" in work.run.told and as_agent(work.checkout, work.run.told.split("`")[1])
+    )
+    assert [edit.path for edit in asyncio.run(work.complete(None)).edits] == ["mine"]
+
+
+def test_an_agent_resolves_a_conflict_with_what_it_had_not_read(tmp_path):
+    def script(root):
+        is_told = "a.py: others had changed it" in work.run.told
+        if is_told:
+            assert (root / "a.py").read_bytes().startswith(b"<<<<<<< yours\n")
+        (root / "a.py").write_bytes(b"x = 5\n" if is_told else b"x = 3\n")
+
+    agent = Agent(tmp_path)
+    work = agent.begin(script)
+    agent.world.edit({"a.py": b"x = 2\n"})
+    follow(work)
+    assert [edit.content for edit in asyncio.run(work.complete(None)).edits] == [b"x = 5\n"]

@@ -1,0 +1,243 @@
+"""Runs a coding agent in its sandbox, turn by turn, until the caller accepts its work."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.proposals import AgentSession, Carried
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.agents.coding import messages
+from codeconvoy.workers.agents.coding.presets import Preset, PresetValues, start_of
+from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.coding.program import AgentProgram
+from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
+from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn, Ended
+from codeconvoy.workers.agents.size_limits import patch_hint
+from codeconvoy.workers.checkouts.checkout import Checkout, Collected
+from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox
+
+MAX_TURNS = 3
+"""Failed turns allowed in one round."""
+MAX_SESSION_BYTES = 32_000_000
+"""A longer conversation is not stored, and the next round starts a new one."""
+PLACEHOLDER_KEY = "convoy"
+
+T = TypeVar("T")
+Update = Callable[[Collected], Awaitable[str]]
+"""Called with the edits of a running agent. Returns a message for the agent, or an empty string."""
+
+
+@dataclass(frozen=True, slots=True)
+class Objection:
+    """A fault in an agent's work, which the agent may correct in another turn."""
+
+    reason: str
+    """The description for the user."""
+    message: str
+    """The description for the agent."""
+    is_final: bool = False
+    """If the agent does not correct it in this round, no further round is paid for."""
+
+
+@dataclass(slots=True)
+class AgentRun:
+    """One coding agent with its sandbox, checkout and conversation."""
+
+    program: AgentProgram
+    task: Task
+    sandbox: Sandbox
+    checkout: Checkout
+    calls: AgentCalls
+    activities: RedisActivities
+    url: str = ""
+    """The address of the model proxy; empty if the agent uses a login instead."""
+    variables: Mapping[str, str] = field(default_factory=dict)
+    """Extra environment variables for the agent."""
+    conflicts: Mapping[str, str] = field(default_factory=dict)
+    """Files of the checkout that have conflicts at the start, with the reason."""
+    is_repeated: bool = False
+    """Another worker started this round and did not finish it."""
+    has_started: bool = False
+    session_id: str = ""
+    summary: str = ""
+    """The agent's last message."""
+    answer: str = ""
+    """The last message that the agent has marked as an answer."""
+    _interrupts: int = 0
+    _was_nudged: bool = False
+    _reported_usd: float = 0.0
+
+    async def complete(
+        self,
+        description: str,
+        judge: Callable[[Ended], Awaitable[T | Objection]],
+        message: str = "",
+        news: Update | None = None,
+    ) -> T:
+        """Run the agent until `judge` returns a result. Each objection starts another turn.
+
+        Args:
+            description: the whole task. An agent without a conversation gets it in each turn.
+            judge: called after each turn.
+            message: the first message, if that is not the description.
+            news: called repeatedly while the agent runs.
+
+        Raises:
+            AgentError: the program failed, or the last turn ended with an objection.
+        """
+        message, preset = message or description, self.program.preset
+        for _ in range(MAX_TURNS):
+            ended = await self._run_turn(description, message, news)
+            if failure := failure_of(preset, ended):
+                raise failure
+            verdict = await judge(ended)
+            if not isinstance(verdict, Objection):
+                return verdict
+            objection, message = verdict, verdict.message
+        hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
+        raise AgentError(f"{preset.title}: {objection.reason}{hint}", retryable=not objection.is_final)
+
+    @property
+    def usage(self) -> Usage | None:
+        """The cost that the proxy has counted. With a login, the cost that the program has reported."""
+        if self.calls.spent or not self._reported_usd:
+            return self.calls.spent
+        model = self.program.model
+        return Usage(
+            provider=model.provider,
+            model=model.model,
+            tokens_in=0,
+            tokens_cached=0,
+            tokens_out=0,
+            cost_usd=self._reported_usd,
+            prompt_sha256="",
+        )
+
+    def restore_session(self, session: AgentSession) -> None:
+        """Continue a stored conversation."""
+        with Directory(self.sandbox.home) as home:
+            home.write(session.path, session.content)
+        self.session_id = session.session_id
+
+    def read_session(self, known: Mapping[str, bytes]) -> AgentSession | None:
+        """Return the conversation with the checkout's `known_files`; None if it is missing or too large."""
+        pattern = self.program.preset.session
+        if not self.session_id or not pattern:
+            return None
+        found = sorted(self.sandbox.home.glob(pattern.replace("{session}", self.session_id)))
+        path = str(found[-1].relative_to(self.sandbox.home)) if found else ""
+        with Directory(self.sandbox.home) as home:
+            content = home.read(path, MAX_SESSION_BYTES + 1) if path else None
+        if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
+            return None
+        files = tuple(Carried(path=name, content=text) for name, text in known.items())
+        return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
+
+    async def _run_turn(self, description: str, message: str, news: Update | None) -> Ended:
+        """Run the program until it ends by itself. If a message interrupts it, resume it with that."""
+        program = self.program
+        while True:
+            turn, stdin = await self._start(description, message, news)
+            self.has_started = True
+            try:
+                ended = await turn.run(stdin)
+            finally:
+                # The draft of a stopped turn needs its conversation. Before any step, that may lack the goal.
+                if turn.progress.step:
+                    self.session_id = turn.progress.session or self.session_id
+            self.session_id = ended.progress.session or self.session_id
+            self.summary = ended.progress.summary or self.summary
+            self.answer = ended.progress.answer.strip() or self.answer
+            self._reported_usd = ended.progress.cost_usd or self._reported_usd
+            if self.calls.failure is not None:
+                raise self.calls.failure
+            if turn.is_stuck:
+                reason = f"nothing came from it for {program.stuck_seconds:.0f} s"
+                raise AgentError(f"{program.preset.title} is stuck: {reason}", retryable=True)
+            if not turn.pending:
+                return replace(ended, progress=msgspec.structs.replace(ended.progress, answer=self.answer))
+            self._interrupts += 1
+            self._was_nudged = turn.was_nudged
+            message = turn.pending
+
+    async def _start(self, description: str, message: str, news: Update | None) -> tuple[AgentTurn, bytes]:
+        """Start the program. Return its turn and its first input."""
+        program = self.program
+        can_resume = bool(self.session_id and program.preset.resume)
+        if not can_resume and not message.startswith(description):
+            message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
+        start = start_of(
+            program.preset,
+            PresetValues(
+                url=self.url,
+                key=PLACEHOLDER_KEY,
+                model=program.model.model,
+                session=self.session_id if can_resume else "",
+                message=message.replace("\0", ""),  # a check may print it, and no argument can hold it
+            ),
+        )
+        with Directory(self.sandbox.home) as home:
+            for path, content in start.files.items():
+                home.write(path, content.encode())
+        session = await self.sandbox.start(
+            (program.path, *start.argv[1:]),
+            {**self.variables, **start.environment},
+            read_only=(*program.read_only, *self.checkout.tree.shared),
+            directory=self.task.directory,
+        )
+        turn = AgentTurn(
+            preset=program.preset,
+            session=session,
+            news=partial(self._news, news),
+            is_waiting=lambda: self.calls.in_flight > 0,
+            stuck_seconds=program.stuck_seconds,
+            may_interrupt=self._interrupts < MAX_INTERRUPTS,
+            was_nudged=self._was_nudged,
+        )
+        return turn, start.stdin
+
+    async def _news(self, news: Update | None, progress: Progress) -> str:
+        """Report the agent's activity, and return a message for it if there is one.
+
+        Raises:
+            AgentError: no further call to its model will be made.
+        """
+        if self.calls.failure is not None:
+            raise self.calls.failure
+        made = await self.checkout.collect()
+        spent = self.calls.spent
+        activity = Activity(
+            step=progress.step,
+            files=tuple(edit.path for edit in made.edits[: messages.MAX_LISTED]),
+            cost_usd=spent.cost_usd if spent else progress.cost_usd,
+            tokens=spent.tokens_in + spent.tokens_out if spent else 0,
+            waiting=self.calls.waiting,
+        )
+        await self.activities.write(self.task.task_id, activity)
+        # Recorded replies match only while the agent sees the same files and messages as before.
+        is_replaying = self.is_repeated and not self.calls.has_new_reply
+        return "" if is_replaying or news is None else await news(made)
+
+
+def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
+    """Return the error of a program that has failed; None if it has ended normally."""
+    progress, title = ended.progress, preset.title
+    said = (progress.failure or ended.errors.strip()[-MAX_QUOTE_CHARS:] or progress.step).strip()
+    if progress.failure:
+        return AgentError(f"{title}: {progress.failure[:MAX_QUOTE_CHARS]}", retryable=True)
+    if ended.timed_out:
+        return AgentError(f"{title} was not done in time", retryable=True)
+    has_ended = progress.has_ended if preset.events is not None else ended.exit_code == 0
+    if not has_ended:
+        return AgentError(
+            f"{title} ended with exit status {ended.exit_code}: {said or 'no reason'}", retryable=True
+        )
+    return None

@@ -1,0 +1,239 @@
+"""Has a coding agent edit files: continues its draft, judges its edits, and makes a proposal of them.
+
+However the agent ends, its edits are stored as a draft before the checkout is removed.
+"""
+
+import asyncio
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.job_spec import OnMove
+from codeconvoy.schemas.proposals import (
+    IN_GIT,
+    LeftOut,
+    Proposed,
+    StoredResult,
+)
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.agents.coding import messages
+from codeconvoy.workers.agents.coding.commit_message import commit_message, title_of
+from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits
+from codeconvoy.workers.agents.coding.run import AgentRun, Objection
+from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.agents.contract import Edits
+from codeconvoy.workers.checkouts.checkout import Collected
+from codeconvoy.workers.checkouts.own_commits import own_commit_messages
+from codeconvoy.workers.checkouts.side_work import find_undone
+from codeconvoy.workers.checkouts.update import FileChange, has_conflict
+from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.projection.task_records import task_ids
+from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of
+from codeconvoy.workers.tasks.coding.check import AgentCheck
+from codeconvoy.workers.tasks.coding.drafts import collect_unfinished, load_draft, storing_draft
+from codeconvoy.workers.tasks.coding.runs import AgentRuns, Tools
+from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
+from codeconvoy.workers.tasks.run_while import retry_while_unavailable
+
+CHECK_SHARE = 6
+"""A run of the check may take the task's time divided by this."""
+MAX_PURPOSES = 3
+"""Changes of one file that are explained to an agent, the latest ones."""
+READ_SECONDS = (0.5, 10.0)
+"""First and longest pause before the workspace is read again."""
+
+logger = logging.getLogger(__name__)
+
+
+async def edit(runs: AgentRuns) -> Proposed:
+    """Do one round of a task. A program that can't resolve conflicts, such as a formatter, starts over."""
+    tools, task = runs.tools, runs.task
+    ends = asyncio.get_running_loop().time() + task.deadline_seconds
+    draft = await load_draft(tools, task)
+    async with runs.open(draft) as run:
+        view = await tools.workspaces.view(task.workspace)
+        seconds = task.deadline_seconds / CHECK_SHARE
+        check = AgentCheck(view.base.check if view else "", seconds, runs.commands, runs.prepare)
+        try:
+            return await EditRound(tools, run, check).complete_and_store(draft, ends)
+        except AgentError as error:
+            if not (error.retryable and await _should_start_over(run)):
+                raise
+            logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
+    async with runs.open() as run:
+        return await EditRound(tools, run, check, stores_failure=False).complete_and_store(None, ends)
+
+
+async def _should_start_over(run: AgentRun) -> bool:
+    """Whether a program without conversations has left the conflict markers that it was given."""
+    if run.program.preset.resume or run.calls.failure is not None or not run.conflicts:
+        return False
+    return any(has_conflict(change.content or b"") for change in (await run.checkout.collect()).edits)
+
+
+class EditRound:
+    """One round of an agent that edits files."""
+
+    def __init__(self, tools: Tools, run: AgentRun, check: AgentCheck, stores_failure: bool = True) -> None:
+        """With `stores_failure`, the edits replace the stored draft even if the round fails."""
+        self.tools, self.run, self.task, self.checkout = tools, run, run.task, run.checkout
+        self._check, self._stores_failure = check, stores_failure
+        self._proposed: Proposed | None = None
+        self._known: Mapping[str, bytes] = {}
+        """The agent's versions of files that others have changed."""
+        self._objection = ""
+        """The message about the last fault that was found in the edits."""
+        self._earlier_message = ""
+        """The commit message of the continued draft."""
+
+    async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
+        """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
+        async with storing_draft(self._store_draft, self.task.task_id, ends):
+            return await self.complete(draft)
+
+    async def complete(self, draft: StoredResult | None) -> Proposed:
+        """Run the agent until its edits can be proposed.
+
+        Raises:
+            AgentError: the agent could not do the task.
+        """
+        description = messages.first_message(self.task, self.tools.instructions)
+        if draft is None:
+            message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task))))
+        else:
+            message = await self._resume(draft)
+        judge = partial(self._judge, self.checkout.snapshot)
+        made: Collected = await self.run.complete(description, judge, message, self._follow_workspace)
+        # If this failed, the agent's finished work would be done and paid for again.
+        self._proposed = await retry_while_unavailable(
+            partial(self._propose, made), READ_SECONDS, f"proposing the work of task {self.task.task_id}"
+        )
+        return self._proposed
+
+    async def _judge(self, began_on: int, ended: Ended) -> Collected | Objection:
+        conflicts = await self.checkout.mark_conflicts()
+        made = await self.checkout.collect()
+        objection = await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made, conflicts)
+        if objection is None and (output := await self._check.failure(self.checkout.tree, made.edits)):
+            objection = failed_check(self._check.command, output)
+        self._objection = objection.message if objection else ""
+        if objection is None:
+            return made
+        purposes = await self._purposes(conflicts, began_on)
+        return replace(objection, message="\n\n".join((objection.message, *purposes)))
+
+    async def _purposes(self, paths: Collection[str], since: int) -> Sequence[str]:
+        """Explain why others have changed these files. Not every agent can be notified while it runs."""
+        if not paths:
+            return ()
+        read = partial(self.tools.workspaces.changes, self.task.workspace, since, self.checkout.snapshot)
+        changes = await retry_while_unavailable(read, READ_SECONDS, "reading the workspace's changes")
+        purposes = changed_since(dict.fromkeys(paths, since), changes)
+        return [messages.moved_message(purposes)] if purposes else ()
+
+    async def _follow_workspace(self, made: Collected) -> str:
+        """Update the running agent's checkout. Return a message if files that it knows have changed."""
+        try:
+            return "" if self.task.on_move is OnMove.IGNORE else await self._move(made)
+        except Unavailable:  # the next call finds the same changes
+            return ""
+
+    async def _move(self, made: Collected) -> str:
+        workspace, snapshot = self.task.workspace, self.checkout.snapshot
+        changes = await self.tools.workspaces.changes(workspace, snapshot)
+        if not changes:
+            return ""
+        # A move would turn the old files of an outdated branch into the agent's own edits.
+        if await asyncio.to_thread(find_undone, self.checkout, made.edits):
+            return ""
+        moved = await self.checkout.move_to(changes[-1].number)
+        known = dict.fromkeys((*made.reads, *(edit.path for edit in made.edits)), snapshot)
+        purposes = changed_since(known, [change for change in changes if change.number <= moved.snapshot])
+        return messages.moved_message(purposes) if purposes else ""
+
+    async def _resume(self, stored: StoredResult) -> str:
+        """Restore the conversation of an earlier round, and return the next message for the agent."""
+        draft, session = stored.proposal.payload, stored.session
+        if session is not None:
+            self.run.restore_session(session)
+        changed = await self._recall(draft) if isinstance(draft, Proposed) else {}
+        is_own = stored.proposal.task_id == self.task.task_id
+        # A stored conversation of the same round holds the feedback already.
+        knows_feedback = is_own and stored.proposal.round == self.task.round and session is not None
+        if messages.last_feedback(self.task) and not knows_feedback:
+            message = messages.again_message(self.task, self.run.conflicts, changed)
+        else:
+            message = messages.interrupted_message(self.run.conflicts, changed)
+        self._objection = stored.objection
+        return "\n\n".join(filter(None, (message, stored.objection, messages.lost_message(stored.left_out))))
+
+    async def _recall(self, draft: Proposed) -> Mapping[str, str]:
+        """Count the files that a draft relies on as read. Return those that have changed since, and why."""
+        known = dict.fromkeys((*draft.reads, *(edit.path for edit in draft.edits)), draft.snapshot)
+        known |= {read.path: read.snapshot for read in draft.earlier}
+        since, until = min(known.values(), default=draft.snapshot), self.checkout.snapshot
+        changes = await self.tools.workspaces.changes(self.task.workspace, since, until)
+        made = {(edit.path, edit.result) for edit in draft.edits}
+        own = task_ids(self.task)
+        if not any(change.task_id in own for change in changes):
+            self._earlier_message = draft.message
+        if draft.edits and isinstance(draft.result, Worked):
+            self.run.answer = draft.result.summary
+        for change in changes:
+            if change.task_id in own:  # it has not seen what its edits were merged with
+                same = [path for path, _, after in change.files if (path, after) in made]
+                known |= {path: max(change.number, known[path]) for path in same}
+        self.checkout.recall_reads(known)
+        return changed_since(known, [one for one in changes if one.task_id not in own])
+
+    async def _propose(self, made: Collected) -> Proposed:
+        self._known = await asyncio.to_thread(self.checkout.known_files)
+        own = await asyncio.to_thread(own_commit_messages, self.checkout.path)
+        message = commit_message(self.task.goal, own, self._earlier_message)
+        reply = self.run.answer or ("" if made.edits else self.run.summary)
+        answer = Edits((), title_of(message), self.run.usage, message, reply)
+        edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in made.edits]
+        return proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
+
+    async def _offset_of_base(self, change: FileChange) -> int:
+        versions = await self.tools.workspaces.versions(self.task.workspace, change.path)
+        return next((one.offset for one in reversed(versions) if one.entry == change.before), IN_GIT)
+
+    async def _store_draft(self) -> None:
+        """Store the agent's edits, with its conversation if there is room."""
+        proposed, left_out = self._proposed, tuple[LeftOut, ...]()
+        if proposed is None:
+            if not (self.run.has_started and self._stores_failure):
+                return  # the earlier draft stays
+            made, left_out = await collect_unfinished(self.checkout)
+            proposed = await self._propose(made)
+        writer, redact = self.tools.writer, self.tools.redact
+        draft = StoredResult(
+            proposal=writer.record(self.task, redact_payload(proposed, redact)),
+            is_draft=True,
+            session=await asyncio.to_thread(self.run.read_session, self._known),
+            objection=clean_text(self._objection, redact),
+            left_out=left_out,
+        )
+        try:
+            await writer.store_draft(draft)
+        except (TooLarge, Refused):
+            if draft.session is None:
+                raise
+            await writer.store_draft(msgspec.structs.replace(draft, session=None))
+
+
+def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> Mapping[str, str]:
+    """Return the files that have changed since the snapshot in which each is known, and why."""
+    purposes: dict[str, list[str]] = {}
+    for change in changes:
+        purpose = " ".join((change.message or change.summary or change.role).split())[:MAX_QUOTE_CHARS]
+        for path, _, _ in change.files:
+            if change.number > known.get(path, change.number):
+                purposes.setdefault(path, []).append(purpose)
+    return {path: "; ".join(found[-MAX_PURPOSES:]) for path, found in purposes.items()}

@@ -1,0 +1,133 @@
+"""Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.proposals import StoredResult
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.agents.coding.program import AgentProgram
+from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.agents.coding.run import AgentRun
+from codeconvoy.workers.agents.coding.user_setup import UserSetup
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.prepared import Prepared
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.llm.provider import Origin
+from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.projection.protocol import Records, Workspaces
+from codeconvoy.workers.redact import BY_SHAPE, Redact
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.forwarding import Forwarding
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.tasks.preflight import check_directory
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+
+
+@dataclass(frozen=True, slots=True)
+class Tools:
+    """The services that all tasks of a coding agent's role share."""
+
+    program: AgentProgram
+    instructions: str
+    """The role's prompt."""
+    workspaces: Workspaces
+    records: Records
+    checkouts: Checkouts
+    preparations: Preparations
+    proxy: ModelProxy
+    writer: ProposalWriter
+    activities: RedisActivities
+    agent_id: str
+    redact: Redact = BY_SHAPE
+    user: UserSetup = field(default_factory=UserSetup)
+
+
+class AgentRuns:
+    """Opens the runs of one task's agent."""
+
+    def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
+        self.tools, self.task = tools, task
+        self.commands = SnapshotCommands(tools.preparations, directory=task.directory, log=log)
+        self.prepare: str = getattr(task.work, "prepare", "")
+
+    @asynccontextmanager
+    async def open(self, draft: StoredResult | None = None) -> AsyncIterator[AgentRun]:
+        """Set up the agent on the newest snapshot, with the edits of a draft on top."""
+        tools, task, program = self.tools, self.task, self.tools.program
+        newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
+        begun = await tools.activities.begin(task, newest)
+        tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
+        check_directory(tree, task.directory)
+        # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
+        prepared = await self._run_prepare(tree) if self.prepare else None
+        async with await self._open_sandbox(tree, prepared) as sandbox, AsyncExitStack() as stack:
+            conflicts: Mapping[str, str] = {}
+            if draft is None:
+                checkout = await tools.checkouts.open(task.workspace, sandbox.checkout, begun.snapshot)
+            else:
+                checkout, conflicts = await tools.checkouts.reopen(sandbox.checkout, draft, begun.snapshot)
+            if prepared is not None:
+                await checkout.add_generated(partial(prepared.install, sandbox))
+            origin = Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget)
+            scratch = await asyncio.to_thread(ScratchDirectory)
+            stack.callback(scratch.remove)
+            socket = scratch.path / "model"
+            report = partial(tools.writer.report_delay, task)
+            calls = await stack.enter_async_context(
+                tools.proxy.open(origin, socket, task.deadline_seconds, report)
+            )
+            forwarding = Forwarding(sandbox)
+            stack.push_async_callback(forwarding.close)
+            url = "" if program.login is not None else await forwarding.to_socket(socket)
+            personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
+            has_internet = program.has_internet
+            variables = await forwarding.to_internet(tools.preparations.refused) if has_internet else {}
+            yield AgentRun(
+                program,
+                task,
+                sandbox,
+                checkout,
+                calls,
+                tools.activities,
+                url,
+                {**variables, **personal},
+                conflicts,
+                begun.is_again,
+            )
+
+    async def _open_sandbox(self, tree: SnapshotTree, prepared: Prepared | None) -> Sandbox:
+        program = self.tools.program
+        limits = replace(
+            FOR_CHECKOUTS,
+            wall_seconds=self.task.deadline_seconds,
+            cpu_seconds=self.task.deadline_seconds,
+            memory_bytes=program.memory_bytes,
+            disk_bytes=program.memory_bytes,
+            processes=program.processes,
+            file_bytes=program.memory_bytes,
+        )
+        return await open_sandbox(
+            prepared.add_room(limits) if prepared else limits,
+            unsandboxed=self.tools.preparations.unsandboxed,
+            toolchains=self.tools.preparations.toolchains_for(tree),
+        )
+
+    async def _run_prepare(self, tree: SnapshotTree) -> Prepared:
+        """Run `prepare` for an agent. If a landed change has broken it, the agent gets the base's result."""
+        try:
+            return await self.commands.prepare(self.prepare, tree)
+        except AgentError as error:
+            if error.retryable or tree.number == 0:
+                raise
+        self.commands.log.note("[the agent starts with the result of the base commit instead]")
+        return await self.commands.prepare(
+            self.prepare, await self.tools.checkouts.snapshots.read(self.task.workspace, 0)
+        )

@@ -16,10 +16,11 @@ from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say
 from codeconvoy.schemas.job.waits import due_facts, next_wait
+from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
-from codeconvoy.schemas.topics import Topics, file_key
+from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.limits import key_text
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.bus.records import decoded
@@ -92,9 +93,8 @@ class Orchestrator(FoldConsumer[JobState]):
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """A task on its queue. One that fits into no record is given up, as if its worker had done so."""
         task = command.task
-        key = file_key(task.workspace, task.path) if task.path else task.task_id
         try:
-            return Outgoing(self._topics.tasks(task.role), key, self._codec.encode(task))
+            return Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task))
         except (Unencodable, BadInput) as error:
             void = Void(reason=f"the task can't be put on its queue: {error}"[:MAX_REASON_CHARS])
             return self._proposed(job, Propose(task.task_id, task.round, void), now)

@@ -11,7 +11,8 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.job.state import GIT_ROLE, JobState
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
@@ -113,7 +114,7 @@ async def _answer(fleet: Fleet, workspace: str, work: Work, after: int) -> tuple
         task_id=task_id,
         job_id="",
         workspace=workspace,
-        role=GIT_ROLE,
+        role=kind_of(work).role,
         path="",
         round=1,
         goal="",
@@ -121,7 +122,7 @@ async def _answer(fleet: Fleet, workspace: str, work: Work, after: int) -> tuple
         terms=Terms(strategies=(Strategy.THREE_WAY,)),
         work=work,
     )
-    await write(fleet, [Outgoing(fleet.topics.tasks(GIT_ROLE), task_id, fleet.codec.encode(task))])
+    await write(fleet, [Outgoing(fleet.topics.tasks(task.role), lane_of(task), fleet.codec.encode(task))])
 
     async def look() -> Answer | None:
         return (await fleet.workspaces().round(workspace, task_id)).answer

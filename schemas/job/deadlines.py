@@ -2,7 +2,6 @@
 
 import msgspec
 
-from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.ends import ask_to_close, give_up
@@ -77,7 +76,7 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
 def _waits_for_people(step: Step) -> bool:
     """Whether nothing else is left to do. Their time is not the job's: it has a deadline of its own."""
     waiting = [state for state in step.tasks.values() if state.status.is_open]
-    return bool(waiting) and all(state.strategy is Strategy.HUMAN for state in waiting)
+    return bool(waiting) and all(state.waits_for_person for state in waiting)
 
 
 def _on_late_merge(step: Step, state: TaskState) -> None:
@@ -99,7 +98,7 @@ def _on_late_merge(step: Step, state: TaskState) -> None:
 
 def _why_late(step: Step, state: TaskState) -> str:
     spec = step.spec
-    if state.strategy is Strategy.HUMAN:
+    if state.waits_for_person:
         return f"no person resolved the conflict within {spec.human.deadline_seconds} s"
     last = state.troubles[-1]
     often = f", in {last.rounds} rounds" if last.rounds > 1 else ""

@@ -21,17 +21,9 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.stages import judge_again, judgements
-from codeconvoy.schemas.job.state import (
-    GIT_ROLE,
-    NEVER,
-    RUNNER_ROLE,
-    Happening,
-    Stage,
-    TaskState,
-    TaskStatus,
-    Unit,
-)
+from codeconvoy.schemas.job.state import NEVER, Happening, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job.written_tests import kept_tests
 from codeconvoy.schemas.job_facts import CloseAnswered, JobFinished, JobStatus
 from codeconvoy.schemas.proposals import Close
@@ -50,12 +42,12 @@ def end_if_over(step: Step) -> None:
             ask_to_close(step)
     elif job.ends_as is None and step.spec.check and not _has_begun(step, "check"):
         work = CheckWork(command=step.spec.check, prepare=step.spec.prepare)
-        step.send(_task_id(step, "check"), RUNNER_ROLE, "", work)
+        step.send_to_service(_task_id(step, "check"), work)
     else:
         if job.ends_as is None:
             step.ends(*_outcome(step))
         if job.imported is not None and not _has_begun(step, "publish"):
-            step.send(_task_id(step, "publish"), GIT_ROLE, "", PublishWork())
+            step.send_to_service(_task_id(step, "publish"), PublishWork())
         else:
             _finish(step)
 
@@ -73,7 +65,7 @@ def give_up(step: Step, status: JobStatus, reason: str) -> None:
     step.ends(status, reason)
     if step.job.status is JobStatus.RUNNING:
         step.change(status=JobStatus.ENDING)
-    _void(step, reason, [s for s in step.tasks.values() if not isinstance(s.task.work, PublishWork)])
+    _void(step, reason, [s for s in step.tasks.values() if not kind_of(s.task.work).survives_cancel])
 
 
 def end_by_budget(step: Step, reason: str) -> None:

@@ -13,8 +13,6 @@ So no task lands twice, or after its job has ended. A deadline that passes is a 
 reader of the log decides the same.
 """
 
-from collections.abc import Mapping
-
 import msgspec
 
 from codeconvoy.schemas import budget
@@ -31,6 +29,7 @@ from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import Happening, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Command, Step, more, strategies_for
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,
@@ -50,33 +49,7 @@ from codeconvoy.schemas.job_facts import (
     TaskRestored,
 )
 from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
-from codeconvoy.schemas.tasks import (
-    CheckWork,
-    EarlierProposal,
-    EditWork,
-    ImportWork,
-    PlanWork,
-    PublishWork,
-    RevertWork,
-    ReviewWork,
-    RunWork,
-    Task,
-    TestWork,
-    Work,
-)
-
-_RESULTS: Mapping[type[Work], type[Result]] = {
-    EditWork: Worked,
-    TestWork: Worked,
-    RevertWork: Worked,
-    ReviewWork: Reviewed,
-    PlanWork: Planned,
-    ImportWork: Imported,
-    RunWork: Tested,
-    CheckWork: Checked,
-    PublishWork: Published,
-}
-"""What each kind of work comes to."""
+from codeconvoy.schemas.tasks import EarlierProposal, Task, TestWork
 
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
@@ -146,7 +119,7 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
     job, has_landed = step.job, answer.kind is AnswerKind.LANDED
     _count_proposal(step, state, fact)
     step.change(change=max(job.change, answer.change))
-    if state.strategy is Strategy.HUMAN and job.status is JobStatus.RUNNING:
+    if state.waits_for_person and job.status is JobStatus.RUNNING:
         step.change(deadline=step.no_deadline_yet)  # there is time again for what is still to be done
     if has_landed or state.status is not TaskStatus.VOIDED:  # else no worker has answered
         step.change(answered=more(job.answered, state.task.role))
@@ -169,7 +142,7 @@ def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     elif fact.answer.kind is AnswerKind.LANDED and not fact.changed:
         outcome = "unchanged"
     tally = step.tally
-    is_edit = bool(fact.changed) or _RESULTS[type(state.task.work)] is Worked
+    is_edit = bool(fact.changed) or kind_of(state.task.work).result is Worked
     step.tally = msgspec.structs.replace(
         tally,
         proposals=more(tally.proposals, outcome) if is_edit else tally.proposals,
@@ -188,7 +161,7 @@ def _count_strategy(step: Step, strategy: Strategy, *, is_resolved: bool) -> Non
 def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     """A task has come to a result."""
     work, result, changed = state.task.work, fact.result, fact.changed
-    if result is None and _RESULTS[type(work)] is Worked:
+    if result is None and kind_of(work).result is Worked:
         # The first answer was lost: its own file, at least, is to be judged.
         result, changed = Worked(), tuple(filter(None, [subject(state.task)]))
     if changed:
@@ -202,7 +175,7 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         _fail(step, state, fact.answer.reason)
     elif result is None:
         _try_again(step, state, "its result was lost")
-    elif not isinstance(result, _RESULTS[type(work)]):
+    elif not isinstance(result, kind_of(work).result):
         asked, got = type(work).__name__, type(result).__name__
         _fail(step, state, f"role {state.task.role} was asked for {asked} and answered {got}")
     else:
@@ -265,10 +238,9 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
         _count_strategy(step, state.strategy, is_resolved=False)
     if answer.kind is AnswerKind.VOID and state.status is not TaskStatus.VOIDED:
         state = step.trouble(state, answer.reason)
-    is_edit = isinstance(state.task.work, EditWork | TestWork)
-    if step.job.ends_as is not None or not is_edit:
+    if step.job.ends_as is not None or not kind_of(state.task.work).is_authored:
         _try_again(step, state, answer.reason, answer)
-    elif state.strategy is Strategy.HUMAN:
+    elif state.waits_for_person:
         _on_person_answered(step, state, answer)
     elif state.strategy is Strategy.LAST_WRITER_WINS:
         _fail(step, state, answer.reason)
@@ -309,8 +281,7 @@ def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:
 
 def _try_again(step: Step, state: TaskState, reason: str, answer: Answer | None = None) -> None:
     """Begin the next round of a task, if that may help and there is one left."""
-    is_judgement = isinstance(state.task.work, ReviewWork | RunWork)
-    if answer is not None and answer.kind is AnswerKind.SENT_BACK and is_judgement:
+    if answer is not None and answer.kind is AnswerKind.SENT_BACK and kind_of(state.task.work).is_judgement:
         step.count(stale=1)
         state = msgspec.structs.replace(state, overtaken=state.overtaken + 1)
     if (answer is None or _may_help(state, answer)) and step.can_retry(state):
@@ -331,7 +302,7 @@ def _may_help(state: TaskState, answer: Answer) -> bool:
         case AnswerKind.VOID:
             return answer.is_retryable
         case AnswerKind.REFUSED:  # an author can correct it, unless it lost to other changes
-            return isinstance(state.task.work, EditWork | TestWork) and not answer.tried
+            return kind_of(state.task.work).is_authored and not answer.tried
         case _:
             return True
 
@@ -345,6 +316,6 @@ def _fail(step: Step, state: TaskState, reason: str) -> None:
     """A task comes to nothing."""
     has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
     step.move(state, Happening.CANCEL if has_given_up else Happening.FAIL, reason=reason)
-    if isinstance(state.task.work, ImportWork | PlanWork | CheckWork):
+    if kind_of(state.task.work).is_essential:
         step.ends(JobStatus.FAILED, reason)
     advance(step, state.unit)

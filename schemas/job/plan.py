@@ -75,7 +75,7 @@ def _import(
         prepare=spec.prepare if chooses_workspace else None,
     )
     ordinal = int(step.job.imported is not None)
-    step.send(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), GIT_ROLE, "", work)
+    step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)
 
 
 def on_imported(step: Step, result: Imported) -> None:

@@ -13,7 +13,7 @@ def start_preflight(step: Step) -> bool:
     if not step.job.has_preflight or not (spec.prepare or spec.check) or task_id in step.tasks:
         return False
     work = CheckWork(command=spec.check, prepare=spec.prepare, is_preflight=True)
-    step.send(task_id, RUNNER_ROLE, "", work)
+    step.send_to_service(task_id, work)
     return True
 
 

@@ -249,7 +249,7 @@ def _after_test(step: Step, unit: Unit, states: Sequence[TaskState]) -> None:
 def _run(step: Step, unit: Unit) -> None:
     task_id = ids.task_id(step.job.job_id, "run", RUNNER_ROLE, unit.unit_id, unit.visits + 1)
     work = RunWork(command=step.spec.test_command, subjects=(unit.path,), prepare=step.spec.prepare)
-    step.send(task_id, RUNNER_ROLE, unit.test_path, work, unit=unit.unit_id)
+    step.send_to_service(task_id, work, unit.test_path, unit.unit_id)
     _enter(step, unit, Stage.RUN, task_id)
 
 
@@ -334,7 +334,7 @@ def _take_out(step: Step, unit: Unit, tasks: tuple[str, ...], paths: tuple[str, 
     works = [step.tasks[one].task.work for one in tasks]
     tasks += tuple(one for work in works if isinstance(work, EditWork) for one in work.continues)
     work = RevertWork(job_id=step.job.job_id, paths=paths, reason=reason, tasks=tasks)
-    step.send(task_id, GIT_ROLE, paths[0], work, unit=unit.unit_id)
+    step.send_to_service(task_id, work, paths[0], unit.unit_id)
     _enter(step, unit, Stage.REVERT, task_id, reason=reason)
 
 

@@ -45,7 +45,7 @@ class TaskStatus(StrEnum):
     LAST_CALL = "last_call"
     """Its deadline has passed. A result that is stored already is still taken."""
     HUMAN = "human"
-    """A person is to resolve its conflict."""
+    """The round waits for a person."""
     VOIDED = "voided"
     """Its round was given up, which `proposals` has not answered yet."""
     DONE = "done"
@@ -167,6 +167,12 @@ class TaskState(_State, frozen=True, kw_only=True):
     """What has kept it from being done, the latest at the end."""
     reason: str = ""
     """Why its latest round was given up, or did not land."""
+
+    @property
+    def waits_for_person(self) -> bool:
+        """Whether the round waits for a person, or for the void that ends the wait for a resolution."""
+        is_given_up = self.status is TaskStatus.VOIDED and self.strategy is Strategy.HUMAN
+        return self.status is TaskStatus.HUMAN or is_given_up
 
 
 class Unit(_State, frozen=True, kw_only=True):

@@ -22,11 +22,12 @@ from codeconvoy.schemas.job.state import (
     is_current,
     merge_role,
 )
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
-from codeconvoy.schemas.tasks import EditWork, MergeWork, PublishWork, RevertWork, Task, TestWork, Work
+from codeconvoy.schemas.tasks import EditWork, MergeWork, Task, TestWork, Work
 
 MAX_FEEDBACK = 5
 MAX_FEEDBACK_CHARS = 20_000
@@ -35,8 +36,6 @@ MAX_END_CHARS = 10_000
 """Of the reason that a job ends with: it goes into the job's last fact."""
 MAX_OVERTAKEN = 8
 """Rounds of a review, test run or rework that don't count, since its file changed meanwhile."""
-MORE_ROUNDS = 3
-"""For work without which a job can't end well: taking changes back, and publishing."""
 
 
 class Dispatch(NamedTuple):
@@ -205,6 +204,10 @@ class Step:
         self.put_task(state)
         self.commands.append(Dispatch(state.task))
 
+    def send_to_service(self, task_id: str, work: Work, path: str = "", unit: str = "") -> None:
+        """Dispatch the first round of a task to the service role that handles its kind."""
+        self.send(task_id, kind_of(work).role, path, work, unit=unit)
+
     def send_again(self, state: TaskState, why: str, strategy: Strategy | None = None) -> None:
         """Dispatch the next round of a task, with the reason why the last one was not enough."""
         self.count(reworks=1)
@@ -245,11 +248,11 @@ class Step:
 
     def can_retry(self, state: TaskState) -> bool:
         """Whether a task has rounds left. A job whose end is decided only publishes."""
-        work = state.task.work
-        if self.job.ends_as is not None and not isinstance(work, PublishWork):
+        kind = kind_of(state.task.work)
+        if self.job.ends_as is not None and not kind.survives_cancel:
             return False
-        more = MORE_ROUNDS if isinstance(work, RevertWork | PublishWork) else 0
-        return state.task.round < self.spec.max_rounds + more + min(state.overtaken, MAX_OVERTAKEN)
+        more = kind.extra_rounds + min(state.overtaken, MAX_OVERTAKEN)
+        return state.task.round < self.spec.max_rounds + more
 
     def void(self, state: TaskState) -> None:
         """Ask for the end of a round, which only its answer brings about."""

@@ -65,23 +65,23 @@ class Changed(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """What became of a record."""
+    """The fold's decision on one record."""
 
     answer: Answer | None = None
     """The answer to the round or job that the record is about; None: there is none yet."""
     changed: tuple[Changed, ...] = ()
-    """What has landed, as change `answer.change`."""
+    """The files that change `answer.change` has changed."""
     conflict: Conflict | None = None
     """The merge that is to be made now; with an answer, the conflict of the round that this ended."""
     is_repeat: bool = False
-    """Everything was said before: the record changed nothing."""
+    """The record is late or repeated, and has changed nothing."""
 
 
 IGNORED = Verdict(is_repeat=True)
 
 
 def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Workspace, Verdict]:
-    """The workspace after a record, and what became of the record.
+    """Return the workspace after a record, and the verdict on the record.
 
     Args:
         workspace: as all earlier records left it.
@@ -93,7 +93,7 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         return _open(workspace, payload)
     end = workspace.job(record.job_id)
     if end.answer is not None:
-        return _after_end(workspace, payload, end.answer)
+        return _on_closed_job(workspace, payload, end.answer)
     if isinstance(payload, Close):
         return _close(workspace, record.job_id, payload, end)
     known = workspace.round(record.task_id)
@@ -107,9 +107,9 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         case Void():
             return _settle(workspace, record, known, _void(workspace, payload))
         case Unmerged():
-            return _unmerged(workspace, record, known, payload)
+            return _on_unmerged(workspace, record, known, payload)
         case Proposed():
-            return _proposed(workspace, record, known, payload, offset)
+            return _on_proposed(workspace, record, known, payload, offset)
 
 
 class Needs(NamedTuple):
@@ -122,7 +122,7 @@ class Needs(NamedTuple):
 
 
 def needs(record: ProposalRecord) -> Needs:
-    """What of the workspace has to be in memory for `fold`; nothing else is looked at."""
+    """Return the parts of the workspace that must be in memory to fold a record."""
     payload, job, task = record.payload, frozenset((record.job_id,)), frozenset((record.task_id,))
     match payload:
         case WorkspaceOpened(files=files):
@@ -157,7 +157,9 @@ def _void(workspace: Workspace, void: Void) -> Answer:
     )
 
 
-def _after_end(workspace: Workspace, payload: ProposalPayload, closed: Answer) -> tuple[Workspace, Verdict]:
+def _on_closed_job(
+    workspace: Workspace, payload: ProposalPayload, closed: Answer
+) -> tuple[Workspace, Verdict]:
     """Answer a record of a closed job. It changes no file any more, but is still checked and published."""
     match payload:
         case Close():
@@ -165,7 +167,7 @@ def _after_end(workspace: Workspace, payload: ProposalPayload, closed: Answer) -
         case Void():
             return workspace, Verdict(_void(workspace, payload), is_repeat=True)
         case Proposed(edits=(), result=Checked() | Published()):
-            after = msgspec.structs.replace(workspace, published=_published(workspace, payload))
+            after = msgspec.structs.replace(workspace, published=_latest_publication(workspace, payload))
             return after, Verdict(_answer(workspace, AnswerKind.LANDED, ""))
         case _:
             return workspace, Verdict(
@@ -176,7 +178,7 @@ def _after_end(workspace: Workspace, payload: ProposalPayload, closed: Answer) -
 def _settle(
     workspace: Workspace, record: ProposalRecord, known: Round, answer: Answer
 ) -> tuple[Workspace, Verdict]:
-    """Answer a round, for good."""
+    """Give a round its final answer."""
     settled = msgspec.structs.replace(known, answer=answer, conflict=None)
     rounds = workspace.rounds.updated({record.task_id: settled})
     return msgspec.structs.replace(workspace, rounds=rounds), Verdict(answer, conflict=known.conflict)
@@ -185,26 +187,28 @@ def _settle(
 # Proposals ----------------------------------------------------------------------------------------
 
 
-def _proposed(
+def _on_proposed(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
 ) -> tuple[Workspace, Verdict]:
     try:
         check_proposal(proposed, workspace)
-        stale = _stale(workspace, proposed)
+        stale = _stale_reads(workspace, proposed)
         is_judgement = isinstance(proposed.result, Reviewed | Tested)
         if stale and (is_judgement or proposed.terms.consistency is Consistency.STRONG):
             reason = f"changed since snapshot {proposed.snapshot}: {', '.join(stale[:5])}"
             sent_back = _answer(workspace, AnswerKind.SENT_BACK, reason)
             return _settle(workspace, record, known, msgspec.structs.replace(sent_back, stale=stale))
-        if all(_fits(workspace, edit) for edit in proposed.edits) or _wins(workspace, known, proposed):
+        if all(_fits(workspace, edit) for edit in proposed.edits) or _may_overwrite(
+            workspace, known, proposed
+        ):
             return _land(workspace, record, known, proposed, offset)
-        return _in_conflict(workspace, record, known, proposed, offset)
+        return _on_conflict(workspace, record, known, proposed, offset)
     except BadInput as bad:
         return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(bad)))
 
 
-def _stale(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
-    """The files that its author had read and that have changed since."""
+def _stale_reads(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
+    """Return the files that the author has read and that have changed since."""
     reads = [(path, proposed.snapshot) for path in proposed.reads]
     reads += [(read.path, read.snapshot) for read in proposed.earlier]
     return tuple(path for path, snapshot in reads if workspace.file(path).change > snapshot)
@@ -215,7 +219,7 @@ def _fits(workspace: Workspace, edit: Edit) -> bool:
     return workspace.file(edit.path).entry in (edit.base, edit.result)
 
 
-def _wins(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
+def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
     """Whether the proposal lands over whatever has changed."""
     merge, conflict = proposed.merge, known.conflict
     if merge is None:
@@ -243,7 +247,7 @@ def _land(
     )
     number = workspace.changes + bool(changed)
     names, files = Draft(workspace.names), Draft(workspace.files)
-    _rename(names, changed, is_in_git=bool(proposed.commit))
+    _update_names(names, changed, is_in_git=bool(proposed.commit))
     for path, before, after in changed:
         same = before is not None and after is not None and before.blob == after.blob
         was = files.get(path) or NO_FILE
@@ -259,22 +263,22 @@ def _land(
         changes=number,
         names=names.frozen(),
         files=files.frozen(),
-        published=_published(workspace, proposed),
+        published=_latest_publication(workspace, proposed),
     )
-    answer = Answer(kind=AnswerKind.LANDED, change=number, stale=_stale(workspace, proposed))
+    answer = Answer(kind=AnswerKind.LANDED, change=number, stale=_stale_reads(workspace, proposed))
     settled, verdict = _settle(landed, record, known, answer)
     return settled, verdict._replace(changed=changed)
 
 
-def _published(workspace: Workspace, proposed: Proposed) -> Published | None:
-    """The latest publication. Of two at once, the one with more changes is built on the other."""
+def _latest_publication(workspace: Workspace, proposed: Proposed) -> Published | None:
+    """Return the latest publication. Of two concurrent ones, the longer is built on the other."""
     known, result = workspace.published, proposed.result
     if isinstance(result, Published) and (known is None or result.change >= known.change):
         return result
     return known
 
 
-def _rename(names: Names, changed: Iterable[Changed], *, is_in_git: bool) -> None:
+def _update_names(names: Names, changed: Iterable[Changed], *, is_in_git: bool) -> None:
     """Free the names of deleted files, then take those of new ones."""
     added = [path for path, before, _ in changed if before is None]
     for path, _, after in changed:
@@ -285,7 +289,7 @@ def _rename(names: Names, changed: Iterable[Changed], *, is_in_git: bool) -> Non
 
 
 def _contents(proposed: Proposed, offset: int) -> Iterator[tuple[str, str, int]]:
-    """The contents of a record's files, as path, blob id, and offset of the record that holds it.
+    """Yield path, blob id and log offset for each content that a proposal holds or refers to.
 
     An edit of the mode alone leaves the content where it was found. Others that the record lacks are in git.
     """
@@ -301,20 +305,20 @@ def _contents(proposed: Proposed, offset: int) -> Iterator[tuple[str, str, int]]
 # Conflicts ----------------------------------------------------------------------------------------
 
 
-def _in_conflict(
+def _on_conflict(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
 ) -> tuple[Workspace, Verdict]:
-    """Have a proposal merged that does not fit."""
+    """Start or repeat the merge of a proposal that does not fit the head."""
     conflict = known.conflict
-    apart = tuple(edit.path for edit in proposed.edits if not _fits(workspace, edit))
+    moved = tuple(edit.path for edit in proposed.edits if not _fits(workspace, edit))
     if proposed.merge is None:
-        if conflict is not None:  # whoever waits asks again
+        if conflict is not None:  # a repeated proposal dispatches its merge again
             return workspace, Verdict(conflict=conflict, is_repeat=True)
         first = MergeTry(strategy=Strategy.THREE_WAY, number=0)
         conflict = Conflict(
             proposal=offset,
             merge=first,
-            files=apart,
+            files=moved,
             next=_strategies(workspace, proposed),
             terms=proposed.terms,
         )
@@ -324,28 +328,28 @@ def _in_conflict(
     if proposed.merge.strategy is Strategy.LAST_WRITER_WINS:
         tried = {one.strategy for one in conflict.tried}
         left = tuple(one for one in _strategies(workspace, proposed) if one not in tried)
-        reason = f"may not replace what has changed meanwhile: {', '.join(apart[:5])}"
-        after = msgspec.structs.replace(conflict, files=apart, next=left)
-        return _give_up(workspace, record, known, after, reason)
+        reason = f"may not replace what has changed meanwhile: {', '.join(moved[:5])}"
+        after = msgspec.structs.replace(conflict, files=moved, next=left)
+        return _fail_strategy(workspace, record, known, after, reason)
     overtaken = conflict.overtaken + 1
     if overtaken == MAX_OVERTAKEN:
         reason = f"{overtaken} merges were overtaken by other changes"
-        return _give_up(workspace, record, known, conflict, reason)
-    # The next try waits in the line of the file that was too fast for this one.
-    files = tuple(dict.fromkeys((*apart, *conflict.files)))
+        return _fail_strategy(workspace, record, known, conflict, reason)
+    # The next try waits in the lane of the file that was too fast for this one.
+    files = tuple(dict.fromkeys((*moved, *conflict.files)))
     again = msgspec.structs.replace(conflict, files=files, overtaken=overtaken)
-    return _try(workspace, record, known, again, conflict.merge.strategy)
+    return _start_merge(workspace, record, known, again, conflict.merge.strategy)
 
 
 def _strategies(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, ...]:
-    """Those of the first file in conflict that has its own, else the proposal's.
+    """Return the strategies of the first conflicting file that has its own, or else the proposal's.
 
     A strategy decides the whole proposal. So if some files may be overwritten, the file counts that allows it
     last, or never.
     """
-    apart = [edit.strategies for edit in proposed.edits if not _fits(workspace, edit)]
-    first = next(filter(None, apart), proposed.terms.strategies)
-    return max((first, *(own or proposed.terms.strategies for own in apart)), key=_tries_before_overwriting)
+    moved = [edit.strategies for edit in proposed.edits if not _fits(workspace, edit)]
+    first = next(filter(None, moved), proposed.terms.strategies)
+    return max((first, *(own or proposed.terms.strategies for own in moved)), key=_tries_before_overwriting)
 
 
 def _tries_before_overwriting(strategies: tuple[Strategy, ...]) -> int:
@@ -353,17 +357,17 @@ def _tries_before_overwriting(strategies: tuple[Strategy, ...]) -> int:
     return strategies.index(overwrites) if overwrites in strategies else len(Strategy)
 
 
-def _unmerged(
+def _on_unmerged(
     workspace: Workspace, record: ProposalRecord, known: Round, unmerged: Unmerged
 ) -> tuple[Workspace, Verdict]:
     """Try the next strategy. A repeated record counts once."""
     conflict = known.conflict
     if conflict is None or unmerged.merge != conflict.merge:
         return workspace, IGNORED
-    return _give_up(workspace, record, known, conflict, unmerged.reason)
+    return _fail_strategy(workspace, record, known, conflict, unmerged.reason)
 
 
-def _give_up(
+def _fail_strategy(
     workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict, reason: str
 ) -> tuple[Workspace, Verdict]:
     """Go on to the next strategy, since the present one has failed."""
@@ -390,10 +394,10 @@ def _try_next(
         answer = _answer(workspace, AnswerKind.SENT_BACK, reason)
         sent_back = msgspec.structs.replace(answer, tried=conflict.tried, strategies=following)
         return _settle(workspace, record, known, sent_back)
-    return _try(workspace, record, known, msgspec.structs.replace(conflict, next=rest), strategy)
+    return _start_merge(workspace, record, known, msgspec.structs.replace(conflict, next=rest), strategy)
 
 
-def _try(
+def _start_merge(
     workspace: Workspace, record: ProposalRecord, known: Round, conflict: Conflict, strategy: Strategy
 ) -> tuple[Workspace, Verdict]:
     merge = MergeTry(strategy=strategy, number=conflict.merge.number + 1)
@@ -406,7 +410,7 @@ def _try(
 
 
 def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Verdict]:
-    """Take the next part of the base tree. What was taken before is not taken again."""
+    """Add the next part of the base tree. A repeated part is ignored."""
     base, left = workspace.base, opened.parts - opened.part
     is_next = opened.part == 0 if base is None else base.commit == opened.commit and base.missing == left
     if not is_next or left <= 0:

@@ -28,7 +28,7 @@ Names = Draft[tuple[Spelling, ...]]
 
 @lru_cache(maxsize=65_536)
 def folded(path: str) -> str:
-    """The path as file systems compare it that ignore case and Unicode forms.
+    """Return the path as it is compared by file systems that ignore case and Unicode forms.
 
     Only characters of Unicode 3.2 are folded, whose tables are the same in every Python.
     """
@@ -39,7 +39,7 @@ def folded(path: str) -> str:
 
 
 def levels(path: str) -> Iterator[str]:
-    """The path's directories from the top, then the path itself."""
+    """Yield the path's directories from the top, then the path itself."""
     at = path.find("/")
     while at >= 0:
         yield path[:at]
@@ -51,9 +51,9 @@ def add_name(names: Names, path: str, *, is_in_git: bool = False) -> None:
     """Take the name of a new file.
 
     Args:
-        names: as other files have taken them.
+        names: the names that are taken.
         path: the new file.
-        is_in_git: people have committed it: its spelling stays, whatever else there is.
+        is_in_git: a person has committed the file, so its spelling is accepted even if it clashes.
 
     Raises:
         BadInput: a file or directory of the workspace is in the way.

@@ -1,4 +1,4 @@
-"""The state of a workspace: what it holds after its last change, and what was answered to whom."""
+"""The state of a workspace: its files after the last change, and the answers to its rounds and jobs."""
 
 import msgspec
 
@@ -15,15 +15,15 @@ class _State(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
 
 class File(_State, frozen=True, kw_only=True):
-    """What a path holds now. A deleted file stays, as one without an entry."""
+    """The current version of a path. A deleted file is kept, without an entry."""
 
     entry: Entry | None
     change: int
-    """The change that left it so; 0: as in the base tree."""
+    """The last change of the file; 0: it is as in the base tree."""
     offset: int = IN_GIT
-    """Of the record on `proposals` that holds the content."""
+    """The offset of the record on `proposals` that holds the content."""
     versions: int = 0
-    """What the path has held before, counted."""
+    """The number of earlier versions of the path."""
 
 
 class Conflict(_State, frozen=True, kw_only=True):
@@ -34,15 +34,15 @@ class Conflict(_State, frozen=True, kw_only=True):
     merge: MergeTry
     """The try that is under way."""
     after: int = 0
-    """The last change when it began: what its worker must see."""
+    """The last change when the try began. The merge worker must see it."""
     files: tuple[str, ...]
-    """Those that have changed since the proposal's snapshot. The first one names the line of its merges."""
+    """The files that have changed since the proposal's snapshot. The first one is the merge task's lane."""
     next: tuple[Strategy, ...]
-    """What is tried if it fails."""
+    """The strategies that follow if the current one fails."""
     terms: Terms
-    """The proposal's own, for whoever merges it."""
+    """The proposal's terms, for the merge task."""
     overtaken: int = 0
-    """Tries whose outcome no longer fitted when it came."""
+    """The number of merges that were out of date when they arrived."""
     tried: tuple[Tried, ...] = ()
 
 
@@ -56,16 +56,16 @@ class Round(_State, frozen=True, kw_only=True):
 
 
 class JobEnd(_State, frozen=True, kw_only=True):
-    """How far the end of a job has come. Stays for ever, so that nothing lands after it."""
+    """The progress of closing a job. It is kept for ever, so that nothing lands after the close."""
 
     number: int
     """The latest try to close the job."""
     answer: Answer | None = None
-    """None while the job goes on."""
+    """The answer that closed the job; None while the job is open."""
 
 
 class Base(_State, frozen=True, kw_only=True):
-    """Where a workspace began."""
+    """The commit and the settings with which a workspace was opened."""
 
     repository: str
     ref: str
@@ -73,7 +73,7 @@ class Base(_State, frozen=True, kw_only=True):
     branch: str
     check: str
     missing: int
-    """Parts of the base tree that are still to come. Nothing lands before."""
+    """The number of parts of the base tree that have not arrived. Nothing lands until it is 0."""
     prepare: str | None = None
     """The `prepare` command of the job that opened the workspace. None: it was not recorded."""
     directory: str = ""
@@ -95,24 +95,24 @@ class Workspace(_State, frozen=True, kw_only=True):
     changes: int = 0
     """The number of the last change."""
     files: PersistentMap[File] = msgspec.field(default_factory=PersistentMap)
-    """By path."""
+    """The files, by path."""
     names: PersistentMap[tuple[Spelling, ...]] = msgspec.field(default_factory=PersistentMap)
-    """Follows from the files: see `path_names`."""
+    """The names that the files occupy: see `path_names`."""
     rounds: PersistentMap[Round] = msgspec.field(default_factory=PersistentMap)
-    """By task, of jobs that have not ended."""
+    """The latest round of each task of an open job, by task id."""
     jobs: PersistentMap[JobEnd] = msgspec.field(default_factory=PersistentMap)
-    """By id, of all jobs that were to end."""
+    """The jobs that have asked to close, by id."""
     published: Published | None = None
-    """What the branch holds at least."""
+    """The latest known publication. The branch may be ahead of it."""
 
     def file(self, path: str) -> File:
-        """What the path holds."""
+        """Return the current version of a path."""
         return self.files.get(path, NO_FILE)
 
     def round(self, task_id: str) -> Round:
-        """The latest round of a task; number 0 if there was none."""
+        """Return the latest round of a task; its number is 0 if there was none."""
         return self.rounds.get(task_id, NO_ROUND)
 
     def job(self, job_id: str) -> JobEnd:
-        """How far the end of a job has come."""
+        """Return the progress of closing a job."""
         return self.jobs.get(job_id, OPEN)

@@ -13,6 +13,7 @@ from typing_extensions import override
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, TooLarge, Unencodable
 from codeconvoy.schemas.events import Event
+from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.tasks import Task
@@ -98,8 +99,7 @@ class Detector(FoldConsumer[Workspace]):
 
     def _task(self, task: Task) -> list[Outgoing]:
         try:
-            key = file_key(task.workspace, task.path)
-            return [Outgoing(self._topics.tasks(task.role), key, self._codec.encode(task))]
+            return [Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task))]
         except (Unencodable, BadInput) as error:
             logger.error("left out the merge of task %s: %s", task.task_id, error)
             return []

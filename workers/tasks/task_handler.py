@@ -32,9 +32,8 @@ from codeconvoy.schemas.errors import (
     Undecodable,
     Unencodable,
 )
-from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
-from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import (
     MergeTry,
     ProposalPayload,
@@ -44,16 +43,7 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
-from codeconvoy.schemas.tasks import (
-    CheckWork,
-    EditWork,
-    ImportWork,
-    MergeWork,
-    PublishWork,
-    RevertWork,
-    Task,
-    TestWork,
-)
+from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.bus.tracing import OFF, Tracing
@@ -78,8 +68,6 @@ WRITE_SECONDS = 4.0
 STORE_SECONDS = (0.5, 2.0)
 """First and longest pause before a result is stored again that the broker did not take. A task that is
 cancelled after an outage, as its partition has moved, still tries it once more."""
-_AFTER_THE_END = (CheckWork, PublishWork)
-"""Work for closed jobs. It changes no file, and its rounds are not remembered: nobody can wait for one."""
 _EXHAUSTED = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN)
 """What a machine can run out of for a while: disk, files, memory, processes."""
 
@@ -95,7 +83,7 @@ class Executor(Protocol):
 
         Raises:
             AgentError, BadInput: the task can't be done; its round ends with the reason.
-            Unavailable: a service can't be reached. The task waits, or its round ends: see `passes`.
+            Unavailable: a service can't be reached. The task waits, or its round ends: see `should_wait`.
         """
         ...
 
@@ -162,12 +150,13 @@ class TaskHandler(Handler):
         if made is None:
             return ()
         await self._workspaces.cache_contents(made)
-        if isinstance(task.work, MergeWork):
+        kind = kind_of(task.work)
+        if kind.continues_round:
             # The next merge of this file is made on top of this one, or it would be overtaken.
             await self._writer.append(made)
             await self._decided(task, task.deadline_seconds)
             return ()
-        if not isinstance(task.work, _AFTER_THE_END):
+        if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._remember(record.key, task)
         return (self._writer.outgoing(made),)
 
@@ -211,7 +200,7 @@ class TaskHandler(Handler):
 
     async def _stored(self, task: Task) -> ProposalRecord | None:
         """The result of an earlier delivery."""
-        if not is_costly(task):
+        if not kind_of(task.work).is_stored:
             return None
         merge = task.work.merge if isinstance(task.work, MergeWork) else None
         for record in await self._records.results(task.workspace, task.task_id, task.round):
@@ -234,14 +223,14 @@ class TaskHandler(Handler):
                 task.deadline_seconds,
             )
         except AgentError as error:
-            if isinstance(task.work, MergeWork) and error.retryable and clock() < ends:
+            if kind_of(task.work).continues_round and error.retryable and clock() < ends:
                 # A strategy is given up for what is in the conflict, not for an outage of its merger.
                 raise Unavailable(task.role, error.reason, "It is retried") from error
             payload = failure(task, error.reason, error.retryable, isinstance(error, OverBudget))
         except BadInput as bad:
             payload = failure(task, str(bad), refusal=Refusal.of(bad))
         except Unavailable as unavailable:
-            if passes(task, unavailable):
+            if should_wait(task, unavailable):
                 raise
             payload = failure(task, str(unavailable), is_retryable=True)
         except OSError as error:
@@ -260,13 +249,13 @@ class TaskHandler(Handler):
             # What is too large will be so again; what can't be written otherwise may be a model's slip.
             is_retryable = not isinstance(error, TooLarge)
             record = self._record(task, failure(task, str(error), is_retryable))
-        if is_costly(task):
+        if kind_of(task.work).is_stored:
             await run_to_end(self._store(record), WRITE_SECONDS)
         return record
 
     async def _within_limits(self, task: Task, payload: ProposalPayload) -> ProposalPayload:
         """Return the payload. Edits over a limit are kept as a draft, and sent back to their agent."""
-        is_edit = isinstance(task.work, EditWork | TestWork)
+        is_edit = kind_of(task.work).is_authored
         if not (is_edit and isinstance(payload, Proposed) and (excess := excess_of(payload))):
             return payload
         draft = StoredResult(proposal=self._record(task, payload), is_draft=True)
@@ -287,27 +276,10 @@ class TaskHandler(Handler):
             logger.warning("the result of task %s is not stored: %s", record.task_id, refused)
 
 
-def is_costly(task: Task) -> bool:
-    """Whether doing the task again would cost a model's tokens or minutes of computing."""
-    match task.work:
-        case ImportWork() | RevertWork() | PublishWork():
-            return False
-        case MergeWork(merge=merge):
-            return merge.strategy is Strategy.SEMANTIC
-        case _:
-            return True
-
-
-def passes(task: Task, unavailable: Unavailable) -> bool:
-    """Whether a task waits for a service, and its round does not end.
-
-    What every task needs comes back; what git and the sandbox lack may be for good. But if a merge did not
-    wait, a strategy would be used up, and a commit of people left out for ever. And a remote was reached when
-    the files were imported: if publishing did not wait for it, a job would fail when all its work is done.
-    """
-    if isinstance(task.work, MergeWork):
-        return True
-    if isinstance(task.work, PublishWork) and unavailable.service in ("git remote", "git mirror"):
+def should_wait(task: Task, unavailable: Unavailable) -> bool:
+    """Return whether a task waits out an outage. What git and the sandbox lack may never come back."""
+    kind = kind_of(task.work)
+    if kind.continues_round or unavailable.service in kind.waits_for:
         return True
     return not unavailable.service.startswith(("git", "Sandbox"))
 
@@ -319,9 +291,7 @@ async def is_awaited(workspaces: Workspaces, task: Task) -> bool:
         return False
     if isinstance(task.work, MergeWork) and known.conflict is not None:
         return known.conflict.merge.number <= task.work.merge.number
-    return (
-        isinstance(task.work, _AFTER_THE_END) and not is_preflight(task.work)
-    ) or not await workspaces.has_ended(task.workspace, task.job_id)
+    return kind_of(task.work).follows_close or not await workspaces.has_ended(task.workspace, task.job_id)
 
 
 def merge_of(payload: ProposalPayload) -> MergeTry | None:
@@ -338,7 +308,7 @@ def failure(
 ) -> ProposalPayload:
     """The answer to a task that can't be done."""
     work = task.work
-    # A round that only proposes again, over whatever has changed, is in no conflict that could go on.
-    if isinstance(work, MergeWork) and work.merge.strategy is not Strategy.LAST_WRITER_WINS:
+    if kind_of(work).failure is Unmerged:
+        assert isinstance(work, MergeWork), "only a merge has a try that can fail"
         return Unmerged(merge=work.merge, reason=reason)
     return Void(reason=reason, is_retryable=is_retryable, is_over_budget=is_over_budget, refusal=refusal)

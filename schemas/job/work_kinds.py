@@ -1,0 +1,83 @@
+"""The kinds of work: one row each, with all that jobs and workers need to tell them apart.
+
+To add a kind, add its record to `tasks.Work`, a row to `_KINDS`, and a case to the `Executor` of its role.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas import results, tasks
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
+from codeconvoy.schemas.proposals import Unmerged, Void
+from codeconvoy.schemas.topics import file_key
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """How one kind of work is dispatched, stored and retried."""
+
+    result: type[results.Result]
+    role: str = ""
+    """The service role whose queue and executor handle the work. Empty: the job names an agent's role."""
+    is_stored: bool = False
+    """The result costs tokens or minutes, so it is stored and replayed if the task is delivered again."""
+    is_authored: bool = False
+    """An agent writes files, and can correct them in another round."""
+    is_judgement: bool = False
+    """The result counts only while the judged files are unchanged."""
+    is_essential: bool = False
+    """If the task fails, its job fails."""
+    follows_close: bool = False
+    """The work changes no file, and is still done after its job is closed."""
+    survives_cancel: bool = False
+    """The task goes on after its job's end is decided."""
+    extra_rounds: int = 0
+    """Rounds beyond the job's `max_rounds`."""
+    continues_round: bool = False
+    """The work continues an author's round, so it waits out every outage instead of wasting that round."""
+    waits_for: tuple[str, ...] = ()
+    """Services of git whose outage delays the task. Other outages of git or the sandbox end its round."""
+    failure: type[Void | Unmerged] = Void
+    """The record that reports a failure."""
+
+
+_KINDS: Mapping[type[tasks.Work], Kind] = {
+    tasks.EditWork: Kind(results.Worked, is_stored=True, is_authored=True),
+    tasks.TestWork: Kind(results.Worked, is_stored=True, is_authored=True),
+    tasks.ReviewWork: Kind(results.Reviewed, is_stored=True, is_judgement=True),
+    tasks.PlanWork: Kind(results.Planned, is_stored=True, is_essential=True),
+    tasks.RunWork: Kind(results.Tested, RUNNER_ROLE, is_stored=True, is_judgement=True),
+    tasks.CheckWork: Kind(
+        results.Checked, RUNNER_ROLE, is_stored=True, is_essential=True, follows_close=True
+    ),
+    tasks.MergeWork: Kind(results.Worked, MERGE_ROLE, continues_round=True, failure=Unmerged),
+    tasks.ImportWork: Kind(results.Imported, GIT_ROLE, is_essential=True),
+    tasks.RevertWork: Kind(results.Worked, GIT_ROLE, extra_rounds=3),
+    tasks.PublishWork: Kind(
+        results.Published,
+        GIT_ROLE,
+        follows_close=True,
+        survives_cancel=True,
+        extra_rounds=3,
+        waits_for=("git remote", "git mirror"),  # the import has reached them, and all work is done
+    ),
+}
+
+
+def kind_of(work: tasks.Work) -> Kind:
+    """Return the row of some work, adjusted for its variant."""
+    kind = _KINDS[type(work)]
+    match work:
+        case tasks.CheckWork(is_preflight=True):
+            return replace(kind, follows_close=False)
+        case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.SEMANTIC:
+            return replace(kind, is_stored=True)
+        case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.LAST_WRITER_WINS:
+            return replace(kind, failure=Void)  # it only proposes again: no strategy can follow
+    return kind
+
+
+def lane_of(task: tasks.Task) -> str:
+    """Return the record key of a task. Tasks with one key run one after the other."""
+    return file_key(task.workspace, task.path) if task.path else task.task_id

@@ -41,7 +41,7 @@ channels:
         bindingVersion: 0.5.0
   submission_answers:
     address: convoy.submissions.answers
-    description: What became of each submission, as JSON.
+    description: The answer to each submission, as JSON.
     messages:
       submission_answers:
         contentType: application/json
@@ -51,7 +51,7 @@ channels:
           kafka:
             key:
               type: string
-              description: that of the submission.
+              description: the submission's key.
             bindingVersion: 0.5.0
     bindings:
       kafka:
@@ -64,7 +64,7 @@ channels:
         bindingVersion: 0.5.0
   proposals:
     address: convoy.proposals
-    description: 'What agents, git and people propose, kept for ever: decides what lands.'
+    description: The proposals of agents, git and people, kept for ever.
     messages:
       proposals:
         contentType: application/avro
@@ -90,7 +90,7 @@ channels:
         bindingVersion: 0.5.0
   results:
     address: convoy.results
-    description: What tasks came to, before it is proposed.
+    description: The results of tasks, stored before they are proposed.
     messages:
       results:
         contentType: application/avro
@@ -167,7 +167,7 @@ channels:
         bindingVersion: 0.5.0
   tasks:
     address: convoy.tasks.{role}
-    description: The queue of a role.
+    description: Return the topic of a role's tasks.
     messages:
       tasks:
         contentType: application/avro
@@ -179,7 +179,7 @@ channels:
           kafka:
             key:
               type: string
-              description: file key, or the task's id if it is about no file.
+              description: file key, or the task's id if it has no path.
             bindingVersion: 0.5.0
     parameters:
       role:
@@ -203,7 +203,7 @@ channels:
           kafka:
             key:
               type: string
-              description: as it was.
+              description: the original record's key.
             bindingVersion: 0.5.0
     bindings:
       kafka:
@@ -399,7 +399,7 @@ components:
       - strong
     HumanSpec:
       title: HumanSpec
-      description: How long a conflict waits for a person, and what settles it when nobody came.
+      description: How long a conflict waits for a person, and the strategy that applies if nobody answers.
       type: object
       properties:
         deadline_seconds:
@@ -430,7 +430,7 @@ components:
           type: string
           default: ''
         goal:
-          description: What shall be done. Not needed if each task has a goal of its own.
+          description: The instruction for the agents. Not needed if each task has a goal of its own.
           type: string
           default: ''
         files:
@@ -511,8 +511,8 @@ components:
           type: integer
           default: 3
         task_deadline_seconds:
-          description: 'For a round of a task''s work; 0: 600, or 3,600 if a task has no path, since coding agents
-            take long.'
+          description: 'The time limit of a round; 0: 600, or 3,600 if a task has no path, since coding agents take
+            long.'
           type: integer
           default: 0
         deadline_seconds:
@@ -576,7 +576,7 @@ components:
           default:
           - reviewer
         test:
-          description: The role (at most one) that writes tests for it; the tests are then run.
+          description: The role (at most one) that writes tests for the file. The tests are then run.
           type: array
           items:
             type: string
@@ -607,17 +607,17 @@ components:
             type: string
           default: []
         changed:
-          description: Files in which its edits have landed, and still need their reviews and tests.
+          description: Files in which the task's edits have landed, and which still need reviews and tests.
           type: array
           items:
             type: string
           default: []
         is_done:
-          description: Its agent has finished, and runs again only if a review or test sends the work back.
+          description: The agent has finished, and runs again only if a review or test sends the work back.
           type: boolean
           default: false
         feedback:
-          description: Why its work was last sent back.
+          description: Why the task's work was last sent back.
           type: string
           default: ''
       required:
@@ -674,7 +674,7 @@ components:
       type: object
       properties:
         partition:
-          description: Of the submission.
+          description: The partition of the submission.
           type: integer
         offset:
           type: integer

@@ -1,4 +1,4 @@
-"""The language of the logs: typed records, codec, topics and keys, and the two pure folds.
+"""The contents of the logs: typed records, their encoding, topics and keys, and the two pure folds.
 
 Imports nothing else of codeconvoy and does no IO.
 """

@@ -12,47 +12,47 @@ class AnswerKind(StrEnum):
     """How a round ends."""
 
     LANDED = "landed"
-    """Its edits are in the workspace, or it had none and its result counts."""
+    """The proposal's edits are in the workspace, or it had none and its result counts."""
     SENT_BACK = "sent_back"
-    """Files that it edits or judges have changed since its snapshot: it is done again."""
+    """Files that the proposal edits or judges have changed since its snapshot, so the work is repeated."""
     REFUSED = "refused"
-    """It can never land."""
+    """The proposal can never land."""
     VOID = "void"
     """The round was given up, or its job has ended."""
     CLOSED = "closed"
-    """Of a job: nothing of it lands any more."""
+    """The job is closed: none of its proposals lands any more."""
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True):
-    """Why a job can't be done, as its user is told."""
+    """Why a job can't be done, as reported to its user."""
 
     field: str
-    """Of the job."""
+    """The field of the job that is wrong."""
     reason: str
     remedy: str
 
     @classmethod
     def of(cls, bad: BadInput) -> "Refusal":
-        """The same as a part of a record."""
+        """Convert an error to a part of a record."""
         return cls(field=bad.field, reason=bad.reason, remedy=bad.remedy)
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of a round. A round has one answer, however often it is asked for."""
+    """The outcome of a round. A round has one answer, however often it is requested."""
 
     kind: AnswerKind
     change: int
-    """The number of the change that landed; else of the last change by then."""
+    """The number of the change that landed or, if none did, of the workspace's latest change."""
     reason: str = ""
     stale: tuple[str, ...] = ()
     """Files that had been read, or judged, and had changed since."""
     tried: tuple[Tried, ...] = ()
-    """How the proposal could not be merged."""
+    """The strategies that failed to merge the proposal."""
     strategies: tuple[Strategy, ...] = ()
-    """Of a conflict: what is left to try. First comes one for its author or a person."""
+    """The strategies that are left for a conflict. The first one needs the author or a person."""
     is_retryable: bool = False
-    """Of a void: another round may help."""
+    """The round was voided, and another one may succeed."""
     is_over_budget: bool = False
-    """Of a void: the job's budget leaves nothing for this task, and never will."""
+    """The round was voided because the job's budget is used up."""
     refusal: Refusal | None = None
-    """Of a void: what is wrong with the job."""
+    """The mistake in the job for which the round was voided."""

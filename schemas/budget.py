@@ -14,10 +14,10 @@ from codeconvoy.schemas.job_spec import Budget
 
 NANO = 1_000_000_000
 MAX_OPEN_CALLS = 1_000
-"""Calls of a job that are remembered one by one as begun and not ended: above it the oldest one counts
-as spent. Their processes have died, for that many are never in flight."""
+"""Open calls that are tracked per job. Above this limit the oldest counts as spent: so many calls are never
+in flight, so its process has died."""
 GRACE_SECONDS = 30
-"""So long after its deadline nobody waits for a call any more to tell what it has cost."""
+"""How long after its deadline a call may still report its cost."""
 
 
 class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -26,9 +26,9 @@ class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     nano_usd: int = 0
     """Billionths of a dollar."""
     tokens: int = 0
-    """In and out together, cached ones among them."""
+    """Input and output tokens, including cached ones."""
     ms: int = 0
-    """Of model calls."""
+    """Milliseconds spent in model calls."""
 
     def __add__(self, other: "Amounts") -> "Amounts":
         return Amounts(
@@ -39,7 +39,7 @@ class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def usd(self) -> float:
-        """Dollars, for people."""
+        """The money in dollars, for display."""
         return self.nano_usd / NANO
 
 
@@ -55,36 +55,36 @@ class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     worst: Amounts
     until: int
-    """Milliseconds since the epoch: if it has not ended by then, nobody will tell what it cost."""
+    """When the call counts as lost, in milliseconds since the epoch."""
 
 
 class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     """What a job has spent. Mappings are never changed in place."""
 
     spent: Amounts = Amounts()
-    """By the calls that have ended."""
+    """The cost of the calls that have ended."""
     open: Mapping[str, OpenCall] = {}
-    """In the order in which they began."""
+    """The open calls by id, oldest first."""
     calls: int = 0
-    """That have begun."""
+    """The number of calls that have begun."""
     assumed: Mapping[str, int] = {}
     """The billionths of a dollar in `spent` that are assumed, by reason."""
 
     @property
     def total(self) -> Amounts:
-        """What is spent if every open call costs the most that it can."""
+        """The job's cost if every open call reaches its worst case."""
         return total(self.spent, (call.worst for call in self.open.values()))
 
 
 def total(first: Amounts, rest: Iterable[Amounts]) -> Amounts:
-    """The sum of all of them."""
+    """Add up amounts."""
     for each in rest:
         first = first + each
     return first
 
 
 def began(ledger: Ledger, call_id: str, worst: Amounts, timestamp: int) -> Ledger:
-    """The ledger after a call has begun."""
+    """Return the ledger after a call has begun."""
     if call_id in ledger.open:
         return ledger
     until = timestamp + worst.ms + 1000 * GRACE_SECONDS
@@ -96,7 +96,7 @@ def began(ledger: Ledger, call_id: str, worst: Amounts, timestamp: int) -> Ledge
 
 
 def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assumed] = ()) -> Ledger:
-    """The ledger after a call has ended. One that is not open counts already."""
+    """Return the ledger after a call has ended. A call that is not open has been counted already."""
     if call_id not in ledger.open:
         return ledger
     rest = {name: call for name, call in ledger.open.items() if name != call_id}
@@ -107,31 +107,31 @@ def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assume
 
 
 def has_cap(budget: Budget) -> bool:
-    """True where a budget limits anything. A number that is none limits nothing: its job is refused."""
+    """Return whether a budget limits anything. NaN is no limit; such a job is refused."""
     return budget.usd > 0 or budget.tokens > 0 or budget.seconds > 0
 
 
 def exceeds(amounts: Amounts, budget: Budget) -> bool:
-    """True where one of the amounts is over its cap."""
+    """Return whether one of the amounts is over its cap."""
     cap = cap_of(budget)
     return 0 < cap.nano_usd < amounts.nano_usd or 0 < cap.tokens < amounts.tokens or 0 < cap.ms < amounts.ms
 
 
 def used_share(amounts: Amounts, budget: Budget) -> float:
-    """How much of the cap that is closest to its end is used: 1.0 is all of it."""
+    """Return the largest share of any cap that is used; 1.0 is the whole cap."""
     cap = cap_of(budget)
     pairs = (amounts.nano_usd, cap.nano_usd), (amounts.tokens, cap.tokens), (amounts.ms, cap.ms)
     return max((used / most for used, most in pairs if most), default=0.0)
 
 
 def cap_of(budget: Budget) -> Amounts:
-    """The caps of a budget as amounts; 0 is none. A cap below a billionth of a dollar is that."""
+    """Convert a budget to amounts, in which 0 is no cap. A tiny cap in dollars never rounds to 0."""
     nano = max(1, math.floor(budget.usd * NANO)) if 0 < budget.usd < math.inf else 0
     return Amounts(nano_usd=nano, tokens=max(0, budget.tokens), ms=1000 * max(0, budget.seconds))
 
 
 def of_budget(amounts: Amounts, budget: Budget) -> str:
-    """For people: what is spent of each cap, such as `$1.20 of $5.00, 300 of 1,000 tokens`."""
+    """Format the use of each cap, such as `$1.20 of $5.00, 300 of 1,000 tokens`."""
     parts = []
     if budget.usd:
         parts.append(f"{dollars(amounts.usd)} of {dollars(budget.usd)}")
@@ -143,5 +143,5 @@ def of_budget(amounts: Amounts, budget: Budget) -> str:
 
 
 def dollars(usd: float) -> str:
-    """Such as $1.20, and $0.00042: what is small is not rounded to nothing."""
+    """Format money as $1.20 or $0.00042, so that a small amount is not rounded to zero."""
     return f"${usd:,.2f}" if usd >= 1 or round(usd, 2) == usd else f"${usd:.3g}"

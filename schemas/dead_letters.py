@@ -8,7 +8,7 @@ import msgspec
 
 
 class DeadLetter(msgspec.Struct, frozen=True, kw_only=True):
-    """Where the bytes came from and why they were given up."""
+    """The origin of a record that could not be handled, and the reason."""
 
     topic: str
     partition: int
@@ -24,4 +24,4 @@ class DeadLetter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 RETRIED_TO = "retried-to"
-"""Header of a dead letter that an operator has put back, naming where."""
+"""The header that names where an operator has sent a dead letter for a retry."""

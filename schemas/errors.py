@@ -1,7 +1,6 @@
 """All errors that codeconvoy raises on purpose.
 
-Every error that codeconvoy raises on purpose is a `ConvoyError`. The command line maps them to
-exit codes; the engines map them to "stop", "retry" or "dead letter".
+The command line maps them to exit codes; the engines map them to "stop", "retry" or "dead letter".
 """
 
 from enum import StrEnum
@@ -16,7 +15,7 @@ class ConvoyError(Exception):
 
 
 class BadInput(ConvoyError):
-    """What a user handed in can't be used: names the field, the reason and the remedy."""
+    """A user's input can't be used. Names the field, the reason and the remedy."""
 
     def __init__(self, field: str, reason: str, remedy: str) -> None:
         super().__init__(f"{field}: {reason}. {remedy}")
@@ -30,7 +29,7 @@ class Unavailable(ConvoyError):
         super().__init__(f"{service}: {reason}. {remedy}")
         self.service, self.reason, self.remedy = service, reason, remedy
         self.retry_within = retry_within
-        """Seconds within which another look is worth it; None: nobody knows."""
+        """Seconds within which a retry may succeed; None if unknown."""
 
 
 class Unlimited(Unavailable):
@@ -87,12 +86,12 @@ class Undecodable(ConvoyError):
 
     @property
     def is_garbage(self) -> bool:
-        """True where no version of codeconvoy could ever read these bytes."""
+        """Whether no version of codeconvoy could read these bytes."""
         return self.flaw is not Flaw.UNKNOWN_SCHEMA
 
 
 class BusError(ConvoyError):
-    """Root of what a bus may raise."""
+    """Root of the errors that a bus raises."""
 
 
 class Fenced(BusError):
@@ -104,31 +103,31 @@ class Refused(BusError):
 
 
 class PartitionLost(BusError):
-    """The stored state of a partition is not this process's own any more: give the partition up."""
+    """Another process owns the stored state of a partition now. This process must release the partition."""
 
 
 class TornState(BusError):
-    """The stored fields of a partition do not fit together: somebody else wrote there."""
+    """The stored fields of a partition are inconsistent, because another client has written to them."""
 
 
 class AgentError(ConvoyError):
-    """An agent could not do its task. `retryable` says whether the same task may be tried again."""
+    """An agent could not do its task. If `retryable` is true, the task may be tried again."""
 
     def __init__(self, reason: str, *, retryable: bool = False, is_answer: bool = False) -> None:
         super().__init__(reason)
         self.reason, self.retryable = reason, retryable
         self.is_answer = is_answer
-        """What the agent was asked for was a decision, and this is it: nobody else is asked."""
+        """The error is the agent's decision, so no other provider is asked."""
         self.usage: Usage | None = None
-        """What was spent all the same."""
+        """The cost of the model calls before the error."""
 
 
 class OverBudget(AgentError):
-    """What is left of the job's budget is less than the next model call may cost, and stays so."""
+    """The rest of the job's budget can never cover the next model call."""
 
 
 class Unencodable(ConvoyError):
-    """A record of our own that no reader would take: it was not written. Never garbage that was read."""
+    """A record was not written, because no reader would accept it."""
 
 
 class TooLarge(Unencodable):

@@ -18,7 +18,7 @@ class EventType(StrEnum):
     TEST_WRITTEN = "TEST_WRITTEN"
     CODE_REVERTED = "CODE_REVERTED"
     FILE_IMPORTED = "FILE_IMPORTED"
-    """Somebody committed it with git."""
+    """A person committed the file with git."""
     CONFLICT_DETECTED = "CONFLICT_DETECTED"
     RESOLUTION_FAILED = "RESOLUTION_FAILED"
     CONFLICT_RESOLVED = "CONFLICT_RESOLVED"
@@ -107,7 +107,7 @@ class ConflictDetected(
 class ResolutionFailed(
     _Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ResolutionFailed"
 ):
-    """A proposal that edits the file could not be merged: it goes back to its author, or is dropped."""
+    """A proposal that edits the file could not be merged. It is sent back to its author, or dropped."""
 
     reason: str
     tried: tuple[Tried, ...] = ()
@@ -168,9 +168,9 @@ class Event(_Record, frozen=True, kw_only=True):
     workspace: str
     file_path: str
     change: int
-    """The change that it belongs to; for an event that changes nothing, the last change by then."""
+    """The change that the event belongs to or, if the file did not change, the latest change."""
     proposal: int
-    """Offset on `proposals` of the record that it follows from."""
+    """Offset on `proposals` of the record that caused the event."""
     job_id: str
     task_id: str
     round: int
@@ -179,11 +179,11 @@ class Event(_Record, frozen=True, kw_only=True):
     timestamp: int
     """Milliseconds since the epoch. Information only: order is that of `proposal`."""
     snapshot: int = 0
-    """The last change that its author had seen."""
+    """The last change that the proposal's author had seen."""
     causes: tuple[str, ...] = ()
-    """Ids of the events of this file that it builds on."""
+    """Ids of the file's earlier events that this event builds on."""
     reads: tuple[str, ...] = ()
-    """Other files that its author had read."""
+    """Other files that the proposal's author had read."""
     summary: str = ""
     usage: Usage | None = None
     payload: Payload

@@ -17,7 +17,7 @@ _SEPARATOR = "\x1f"
 
 
 def derived(*parts: str | int) -> str:
-    """UUIDv5 of the parts, joined by a separator that no part may hold (as a path can't)."""
+    """Return the UUIDv5 of the parts. No part may contain the ASCII unit separator."""
     # The same as uuid.uuid5, without an object for each: every record holds an id or two.
     name = _SEPARATOR.join(map(str, parts)).encode()
     digest = bytearray(hashlib.sha1(_NAMESPACE + name, usedforsecurity=False).digest()[:16])
@@ -28,35 +28,35 @@ def derived(*parts: str | int) -> str:
 
 
 def job_id(key: bytes, partition: int, offset: int) -> str:
-    """The id of the job that a submission asks for: one for each key, or for each record without a key."""
+    """Derive the id of a submitted job from the record's key or, without a key, from its position."""
     return derived("job", key.hex()) if key else derived("job", partition, offset)
 
 
 def change_id(workspace: str, path: str, change: int) -> str:
-    """The id of the event that says what a change has made of a file."""
+    """Derive the id of the event for a change to a file."""
     return derived("change", workspace, path, change)
 
 
 def event_id(workspace: str, path: str, proposal: int, event_type: EventType) -> str:
-    """The id of any other event of a file: of what the record at offset `proposal` has brought about."""
+    """Derive the id of an event that changes no file, from the offset of the record that caused it."""
     return derived("event", workspace, path, proposal, event_type)
 
 
 def answer_id(job_id: str, kind: str, task_id: str, *numbers: int) -> str:
-    """The id of a fact by which `proposals` answers a round, or a try to merge or to close."""
+    """Derive the id of the fact that answers a round, or a try to merge or to close."""
     return derived("answer", job_id, kind, task_id, *numbers)
 
 
 def task_id(job_id: str, kind: str, role: str, path: str, ordinal: int = 0) -> str:
-    """The id of a logical task: constant over its rounds and deliveries."""
+    """Derive the id of a task, which is the same in all its rounds and deliveries."""
     return derived("task", job_id, kind, role, path, ordinal)
 
 
 def sha256(content: bytes) -> str:
-    """Hex SHA-256 of the bytes."""
+    """Return the SHA-256 of the bytes, in hex."""
     return hashlib.sha256(content).hexdigest()
 
 
 def blob_id(content: bytes) -> str:
-    """The id that git gives a file's content (of repositories with SHA-1 names)."""
+    """Return git's id of a file's content, in a repository with SHA-1 names."""
     return hashlib.sha1(b"blob %d\0" % len(content) + content, usedforsecurity=False).hexdigest()

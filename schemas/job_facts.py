@@ -1,4 +1,4 @@
-"""The fact about a job, which the `jobs` log holds.
+"""The records of the `jobs` log: facts about a job.
 
 Facts come from the orchestrator (submitted, dispatched, deadline passed, finished), from the detector
 (what `proposals` has decided of each round), from workers (model calls) and from clients (cancelled). A fact
@@ -18,7 +18,7 @@ from codeconvoy.schemas.results import Result
 
 
 class JobStatus(StrEnum):
-    """Where a job stands. All but the first two are ends."""
+    """The status of a job. All but the first two are final."""
 
     RUNNING = "running"
     ENDING = "ending"
@@ -31,7 +31,7 @@ class JobStatus(StrEnum):
 
     @property
     def ended(self) -> bool:
-        """True where nothing that comes later changes the job."""
+        """Whether the status is final."""
         return self not in (JobStatus.RUNNING, JobStatus.ENDING)
 
 
@@ -40,10 +40,10 @@ class _Fact(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Submission(_Fact, frozen=True, kw_only=True):
-    """A record of `submissions`: an answer to it is due."""
+    """The position and key of a record on `submissions`, which needs an answer."""
 
     key: bytes = b""
-    """Empty: it has none."""
+    """The record's key; empty if it has none."""
     partition: int = 0
     offset: int = 0
 
@@ -74,8 +74,7 @@ class DispatchedRound(_Fact, frozen=True, kw_only=True):
 
 
 class TaskDispatched(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TaskDispatched"):
-    """A task was put on its role's queue; when `deadline` passes it is given up. Or the job was begun
-    (`task_id` empty)."""
+    """Sets the deadline of a task's round or, if `task_id` is empty, of the job."""
 
     task_id: str
     round: int
@@ -86,22 +85,22 @@ class TaskDispatched(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="c
 
 
 class DeadlinePassed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.DeadlinePassed"):
-    """A wait was too long: of a task's round, or of the job (`task_id` empty)."""
+    """The deadline of a task's round has passed or, if `task_id` is empty, that of the job."""
 
     task_id: str = ""
     round: int = 0
-    """Without a task: of the try to close the job; 0: of the job as a whole."""
+    """The task's round. Without a task: the number of the try to close the job, or 0 for the whole job."""
 
 
 class RoundAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RoundAnswered"):
-    """What `proposals` has decided of a round: the only way in which a round ends."""
+    """The answer of `proposals` to a round. Nothing else ends a round."""
 
     task_id: str
     round: int
     answer: Answer
     result: Result | None = None
-    """What the task came to. None if the round was given up, or if this repeats an earlier answer: then what
-    the task has changed is missing, too."""
+    """The task's result. None if the round was voided, or if this fact repeats an earlier answer; `changed`
+    is then empty, too."""
     proposal: int = -1
     """Offset on `proposals` of the task's proposal, or of its merged form if that has landed; -1: none."""
     changed: tuple[str, ...] = ()
@@ -120,9 +119,9 @@ class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     task_id: str
     round: int
     proposal: int
-    """Its offset on `proposals`."""
+    """Offset of the proposal on `proposals`."""
     after: int
-    """The last change by then: what the merge must see."""
+    """The change that the merge's snapshot must include."""
     merge: MergeTry
     files: tuple[str, ...]
     tried: tuple[Tried, ...] = ()
@@ -132,13 +131,12 @@ class CloseAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     """Whether the job is closed, or files that its reviews and tests judged have changed since."""
 
     number: int
-    """Of the try to close it."""
+    """The number of the try to close the job."""
     answer: Answer
 
 
 class TaskDelayed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TaskDelayed"):
-    """A worker could not do a round now, since something that it needs is unavailable, and retries it later.
-    Written once for each cause. The round goes on."""
+    """A worker will retry a round later, because a service is unavailable. Written once for each cause."""
 
     task_id: str
     round: int
@@ -149,7 +147,7 @@ class TaskDelayed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallBegun"):
-    """A model is about to be called for a job with a budget: nothing was sent before this was written."""
+    """A model is about to be called for a job with a budget. Written before the request is sent."""
 
     call_id: str
     task_id: str
@@ -159,13 +157,13 @@ class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
 
 
 class CallEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallEnded"):
-    """A call that has begun is over; a call of which this never comes counts in full."""
+    """A model call has ended. Without this fact, the call counts at its worst-case cost."""
 
     call_id: str
     spent: Amounts
-    """An attempt whose outcome is not known counts in full."""
+    """The cost of the call. An attempt with an unknown outcome counts at its worst-case cost."""
     assumed: tuple[Assumed, ...] = ()
-    """The parts of the money that rest on an assumption."""
+    """The parts of the cost that are estimates."""
 
 
 class JobFinished(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobFinished"):
@@ -185,14 +183,14 @@ class JobRestored(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     reason: str
     submitted_at: int
     changes: tuple[int, ...] = ()
-    """The numbers of its changes in the workspace."""
+    """The numbers of the job's changes in the workspace."""
     conflicts: int = 0
     resolved: tuple[Strategy, ...] = ()
     """The strategy of each conflict that was resolved."""
 
 
 class WorkKind(StrEnum):
-    """What a restored task was to do."""
+    """The kind of work of a restored task."""
 
     IMPORT = "import"
     PLAN = "plan"
@@ -225,7 +223,7 @@ class TaskRestored(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     result: Result | None = None
     changed: tuple[str, ...] = ()
     unit: str = ""
-    """Empty for the job's own tasks."""
+    """The id of the task's unit; empty for the job's own tasks."""
     unit_progress: WorkProgress = WorkProgress.DONE
 
 
@@ -254,5 +252,5 @@ class JobFact(_Fact, frozen=True, kw_only=True):
     timestamp: int
     """Milliseconds since the epoch. Information only."""
     source: str
-    """The process that wrote it: its role and instance."""
+    """The role and instance of the process that wrote the fact."""
     payload: FactPayload

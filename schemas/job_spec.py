@@ -1,6 +1,6 @@
 """The job that a user asks for, in a job file or a record on the `jobs` log.
 
-The field names are those of the YAML file. Values are checked by `orchestrator.job_file` when a
+The field names are those of the YAML file. Values are checked by `orchestrator.jobs.job_file` when a
 job is submitted and again when it is planned, since a record may come from any language.
 """
 
@@ -30,7 +30,7 @@ class Pipeline(_Spec, frozen=True, kw_only=True):
     review: tuple[str, ...] = ("reviewer",)
     """Roles that vote on the file as the generate stage left it."""
     test: tuple[str, ...] = ("tester",)
-    """The role (at most one) that writes tests for it; the tests are then run."""
+    """The role (at most one) that writes tests for the file. The tests are then run."""
     quorum: int = 1
     """Approvals that a file needs to leave the review stage."""
     merge: str = "merger"
@@ -65,13 +65,13 @@ class OnMove(StrEnum):
     """What happens to a running agent if a file that it was shown changes."""
 
     TELL = "tell"
-    """It goes on. The checkout of a coding agent gets the new version, and the agent is told. A model can't
-    be told while it answers: its edit is merged, or sent back with what has changed."""
+    """The agent continues. A coding agent gets the new version and a message. A model can't be reached during
+    a call, so its edit is merged, or sent back with the changes."""
     RESTART = "restart"
-    """The call of a model is cancelled and made again on the new version: a few times, then as `tell`. Coding
-    agents are always told instead."""
+    """A model's call is cancelled and repeated on the new version. After a few restarts, and for coding
+    agents, `tell` applies."""
     IGNORE = "ignore"
-    """It goes on with the files as they were. Its edit is merged like any other."""
+    """The agent continues with the old files. Its edit is merged like any other."""
 
 
 class StrategyOverride(_Spec, frozen=True, kw_only=True):
@@ -82,7 +82,7 @@ class StrategyOverride(_Spec, frozen=True, kw_only=True):
 
 
 class HumanSpec(_Spec, frozen=True, kw_only=True):
-    """How long a conflict waits for a person, and what settles it when nobody came."""
+    """How long a conflict waits for a person, and the strategy that applies if nobody answers."""
 
     deadline_seconds: int = 86_400
     default: Strategy = Strategy.FIRST_WRITER_WINS
@@ -104,11 +104,11 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     continues: tuple[str, ...] = ()
     """The task's ids in those jobs, the latest first."""
     changed: tuple[str, ...] = ()
-    """Files in which its edits have landed, and still need their reviews and tests."""
+    """Files in which the task's edits have landed, and which still need reviews and tests."""
     is_done: bool = False
-    """Its agent has finished, and runs again only if a review or test sends the work back."""
+    """The agent has finished, and runs again only if a review or test sends the work back."""
     feedback: str = ""
-    """Why its work was last sent back."""
+    """Why the task's work was last sent back."""
 
 
 class Retry(_Spec, frozen=True, kw_only=True):
@@ -131,7 +131,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     branch: str = ""
     """The branch that the workspace is published to; `convoy/<workspace>` if empty."""
     goal: str = ""
-    """What shall be done. Not needed if each task has a goal of its own."""
+    """The instruction for the agents. Not needed if each task has a goal of its own."""
     files: tuple[str, ...] = ()
     """Globs of the files to work on. One of files, tasks or planner is needed."""
     exclude: tuple[str, ...] = ()
@@ -157,7 +157,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     max_rounds: int = 3
     """Rounds of one task's work, the first included."""
     task_deadline_seconds: int = 0
-    """For a round of a task's work; 0: 600, or 3,600 if a task has no path, since coding agents take long."""
+    """The time limit of a round; 0: 600, or 3,600 if a task has no path, since coding agents take long."""
     deadline_seconds: int = 7_200
     budget: Budget = Budget()
     priority: int = 0
@@ -177,14 +177,14 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
 
 
 def complete(spec: JobSpec) -> JobSpec:
-    """The spec with a workspace: its own, or one derived from repository and ref."""
+    """Return the spec with a workspace: its own, or one derived from repository and ref."""
     if spec.workspace:
         return spec
     return msgspec.structs.replace(spec, workspace=workspace_for(spec.repository, spec.ref))
 
 
 def workspace_for(repository: str, ref: str) -> str:
-    """The name of the workspace that jobs on this repository and ref share: readable, and unique."""
+    """Derive a readable and unique workspace name from a repository and a ref."""
     spelled = repository.rstrip("/").removesuffix(".git").rstrip("/")
     slugs = (_slug(re.split(r"[/:]", spelled)[-1], 40), _slug(ref, 20))
     digest = ids.sha256(f"{spelled}\0{ref}".encode())[:8]

@@ -2,7 +2,7 @@
 
 Agents, git and people propose; merge workers answer with a merged proposal or with the reason why there
 is none; the orchestrator ends rounds and jobs. One partition holds all records of a workspace, and
-`landing.fold` decides them one after the other.
+`workspace.landing.fold` decides them one after the other.
 
 Contents are named as git names them: by the id of the blob and the mode.
 """
@@ -18,7 +18,7 @@ IN_GIT = -1
 """In place of an offset: the content is not on the log, but in the repository."""
 MAX_EDITS = 1_000
 MAX_PROPOSAL_BYTES = 8_000_000
-"""Of all contents of a proposal together. Paths and all else fit into the rest of a record."""
+"""The limit of all contents of a proposal together. It leaves room in the record for the other fields."""
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -41,7 +41,7 @@ class WorkspaceOpened(
     ref: str
     commit: str
     branch: str
-    """Where all changes are published."""
+    """The branch to which all changes are published."""
     check: str = ""
     """A command that decides whether the result is good; empty: none."""
     files: tuple[Listed, ...]
@@ -56,19 +56,19 @@ class WorkspaceOpened(
 
 
 class Edit(_Record, frozen=True, kw_only=True):
-    """What a proposal makes of one path. A rename is a deletion and a new file."""
+    """A proposal's edit of one path. A rename is a deletion and a new file."""
 
     path: str
     base: Entry | None
-    """What the author found there; None: no file."""
+    """The file in the author's snapshot; None: there was no file."""
     result: Entry | None
-    """None deletes the file."""
+    """The proposed file; None deletes it."""
     found_at: int = IN_GIT
     """Offset on `proposals` of the record that holds the content of `base`."""
     content: bytes | None = None
     """The bytes of the result; None if the base has the same, or if the proposal's commit holds them."""
     strategies: tuple[Strategy, ...] = ()
-    """How a conflict of this file is resolved; as the job's terms have it if empty."""
+    """How a conflict of this file is resolved; empty: by the strategies in `Terms`."""
 
 
 class Carried(_Record, frozen=True, kw_only=True):
@@ -87,7 +87,7 @@ class MergeTry(_Record, frozen=True, kw_only=True):
 
 
 class Terms(_Record, frozen=True, kw_only=True):
-    """What a job says of all that its tasks propose."""
+    """The settings of a job that apply to all proposals of its tasks."""
 
     consistency: Consistency = Consistency.EVENTUAL
     strategies: tuple[Strategy, ...] = ()
@@ -96,7 +96,7 @@ class Terms(_Record, frozen=True, kw_only=True):
     """The role that merges if the strategy is `semantic`."""
     goal: str = ""
     deadline_seconds: int = 600
-    """For a merge."""
+    """The time limit of a merge."""
     budget: Budget = Budget()
     is_last_round: bool = False
     """The task can't be done again: instead of `rework` the strategy after it is tried."""
@@ -116,20 +116,20 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """
 
     snapshot: int
-    """The number of the last change that its author saw."""
+    """The number of the last change that the author saw."""
     edits: tuple[Edit, ...] = ()
     carried: tuple[Carried, ...] = ()
     reads: tuple[str, ...] = ()
-    """Paths that its author has read by name, besides those of its edits."""
+    """Paths that the author has read by name, besides the edited ones."""
     earlier: tuple[Judged, ...] = ()
-    """Further ones, read in an earlier snapshot: its files were brought up to date while it worked."""
+    """Files that the author read in an earlier snapshot, before its checkout was updated."""
     commit: str = ""
-    """The commit that it takes in from git; empty for all others."""
+    """The commit that the proposal imports from git; empty for other proposals."""
     terms: Terms = Terms()
     merge: MergeTry | None = None
-    """The try that it comes from, if it is a merged proposal."""
+    """The try to merge that produced this proposal, if any."""
     result: Result
-    """What the job is told."""
+    """The result that is reported to the job."""
     agent_id: str = ""
     role: str = ""
     summary: str = ""
@@ -149,16 +149,16 @@ class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
 
 class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Void"):
-    """A round is given up: by its worker, who could not do it, or by the orchestrator, which repeats this
-    until the round is answered."""
+    """Gives up a round. Written by a worker that could not do it, or by the orchestrator, which repeats the
+    record until the round is answered."""
 
     reason: str
     is_retryable: bool = False
     """Another round may help."""
     is_over_budget: bool = False
-    """The job's budget leaves nothing for this task, and never will."""
+    """The job's budget is used up."""
     refusal: Refusal | None = None
-    """What is wrong with the job."""
+    """The mistake in the job that keeps the round from being done."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):
@@ -182,18 +182,18 @@ class ProposalRecord(_Record, frozen=True, kw_only=True):
     task_id: str
     round: int
     source: str
-    """The process that wrote it: its role and instance."""
+    """The role and instance of the process that wrote the record."""
     timestamp: int
     """Milliseconds since the epoch. Information only: order is log order."""
     payload: ProposalPayload
 
 
 class AgentSession(_Record, frozen=True, kw_only=True):
-    """The conversation of a coding agent: with it another process can go on where this one has stopped."""
+    """The conversation of a coding agent, from which another process can resume it."""
 
     session_id: str
     path: str
-    """Of the file below, in the agent's home."""
+    """The path of the session file, relative to the agent's home."""
     content: bytes
     known: tuple[Carried, ...] = ()
     """Files that others have changed since the agent has read or written them, as it knows them."""
@@ -220,12 +220,12 @@ class DraftPart(_Record, frozen=True, kw_only=True):
 
 
 class StoredResult(_Record, frozen=True, kw_only=True):
-    """What a task came to, on the `results` log before anything else is done with it: so that it is paid for
-    once. Its key is the task. A worker that is given the task again writes the same proposal again."""
+    """A task's result on the `results` log, keyed by task. It is stored before it is proposed, so that it is
+    paid for once: a worker that gets the task again repeats the proposal."""
 
     proposal: ProposalRecord
     is_draft: bool = False
-    """What a coding agent has left in its checkout, however it ended. Nobody proposes it but a person."""
+    """The record holds the edits that a coding agent left in its checkout. Only a person proposes them."""
     session: AgentSession | None = None
     objection: str = ""
     """Why the draft could not be proposed, as a message to the agent that continues it."""

@@ -16,11 +16,11 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """An agent, git or a person edited files, or found nothing to edit."""
 
     is_test: bool = False
-    """The files are tests, written for others."""
+    """The edited files are tests that a tester wrote."""
     reverts: str = ""
-    """The job whose changes are taken out of the files again."""
+    """The job whose changes were reverted."""
     stayed: tuple[str, ...] = ()
-    """Files that still have them, since others have built on them."""
+    """Files that were not reverted, because later changes build on them."""
     summary: str = ""
     """A coding agent's final message, if it is an answer or explains why nothing was edited."""
 
@@ -38,10 +38,10 @@ class Tested(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
 
     __test__ = False
     outcome: str
-    """As in `TestExecuted`."""
+    """One of the values of `TestExecuted.outcome`."""
     detail: str = ""
     cause: str = ""
-    """Why it did not pass, in a few words."""
+    """Why the tests did not pass, in a few words."""
 
 
 class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Checked"):
@@ -52,7 +52,7 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     exit_code: int
     detail: str = ""
     reason: str = ""
-    """What a preflight has found."""
+    """The problem that a preflight has found."""
     remedy: str = ""
     """What to do if `prepare` or the check has failed in a preflight."""
 
@@ -84,7 +84,7 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The repository was read, and the contents of the job's files are on the log."""
 
     commit: str
-    """The job's ref, as it was."""
+    """The commit that the job's ref pointed to."""
     files: tuple[str, ...]
     absent: tuple[str, ...] = ()
     """Paths that the job names and that hold no file yet."""
@@ -92,7 +92,7 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     start: str = ""
     """What the job starts from, and why, for its user."""
     choice: WorkspaceChoice | None = None
-    """None: the job has named its workspace."""
+    """The chosen workspace; None if the job names its own."""
 
 
 class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Published"):
@@ -102,7 +102,7 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     commit: str
     base_commit: str
     commits: int
-    """On top of the base."""
+    """The number of commits on top of the base commit."""
     change: int
     """The last change that is on the branch."""
     rewritten: int = 0

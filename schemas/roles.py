@@ -25,7 +25,7 @@ class RoleKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NextProvider:
-    """Who is asked where the providers before it can't do a task."""
+    """A fallback provider, which is asked if the providers before it fail."""
 
     provider: str
     model: str = ""
@@ -34,7 +34,7 @@ class NextProvider:
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """A role: a name, a prompt, what does its work, what it may emit."""
+    """A named kind of agent, with its provider and instructions."""
 
     name: str
     kind: RoleKind
@@ -45,7 +45,7 @@ class Role:
     """Instructions for a model or program; rule-based agents need none."""
     model: str = ""
     options: Mapping[str, str] = field(default_factory=dict)
-    """What the provider needs besides: `rules`, `base_url`, `argv`, …"""
+    """The provider's settings, such as `rules`, `base_url` or `argv`."""
     lens: str = "correctness"
     """What a reviewer looks for."""
     concurrency: int = 4
@@ -55,11 +55,11 @@ class Role:
 
     @property
     def needs_path(self) -> bool:
-        """Whether its agent can only edit files that a task names."""
+        """Whether the role's agent can only edit files that a task names."""
         return self.provider != CODING_AGENT
 
     def by_provider(self) -> "tuple[tuple[str, Role], ...]":
-        """The role as each of its providers does it, under the field of the roles file that names it."""
+        """Return a copy of the role for each provider, with the provider's field in the roles file."""
         place = f"roles.{self.name}"
         further = (
             (

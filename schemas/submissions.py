@@ -6,14 +6,14 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.job_facts import Submission
 
 MAX_CHARS = 2_000
-"""Of each text: an answer fits into a record beside the longest key."""
+"""The limit of each text in an answer, so that it fits into a record with the longest key."""
 
 
 class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The id of the job or, if there is none to follow, what is wrong with the submission."""
 
     partition: int
-    """Of the submission."""
+    """The partition of the submission."""
     offset: int
     job_id: str = ""
     field: str = ""
@@ -22,7 +22,7 @@ class SubmissionAnswer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
 
 
 def answer_to(submission: Submission, outcome: str | Refusal) -> bytes:
-    """The answer as JSON. `outcome` is the id of the job, or why there is none."""
+    """Encode the answer as JSON. `outcome` is the id of the job, or why there is none."""
     partition, offset = submission.partition, submission.offset
     if isinstance(outcome, str):
         return msgspec.json.encode(SubmissionAnswer(partition=partition, offset=offset, job_id=outcome))

@@ -31,7 +31,7 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     writes: tuple[str, ...] = ()
     """Without a path: globs of the files that the task may write; empty: all."""
     prepare: str = ""
-    """See the job's field. Only coding agents have a checkout."""
+    """The job's `prepare` command, for the checkout of a coding agent."""
     feedback: tuple[str, ...] = ()
     """Why earlier rounds were not accepted."""
     continues: tuple[str, ...] = ()
@@ -39,10 +39,10 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
-    """Vote on what the job has made of `path`."""
+    """Vote on the job's changes to `path`."""
 
     since: int
-    """The change that the job began on: what is reviewed is the difference to it."""
+    """The change that the job began on, which is the base of the reviewed diff."""
     lens: str = "correctness"
 
 
@@ -72,14 +72,14 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     branch: str
     check: str
     files: tuple[str, ...]
-    """Globs."""
+    """Globs of the job's files."""
     exclude: tuple[str, ...]
     paths: tuple[str, ...]
     """Exact paths, which may not exist yet."""
     test_directory: str = ""
     """Where the files' tests are written: existing ones are imported as well. Empty: no tests."""
     chooses_workspace: bool = False
-    """The job names no workspace. The task's own is only the name of the first one."""
+    """The job names no workspace. `Task.workspace` is only the first candidate."""
     prepare: str | None = None
     """The job's `prepare` command, if the workspace is chosen by it."""
 
@@ -89,9 +89,9 @@ class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
 
     command: str
     subjects: tuple[str, ...]
-    """The files that it tests."""
+    """The files under test."""
     prepare: str = ""
-    """See the job's field."""
+    """The job's `prepare` command."""
 
 
 class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckWork"):
@@ -99,20 +99,20 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
 
     command: str
     prepare: str = ""
-    """See the job's field."""
+    """The job's `prepare` command."""
     is_preflight: bool = False
     """Find out whether `prepare` and the command, which may be empty, can run at all."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):
-    """Take the changes of a job out of files again, by a change of its own."""
+    """Revert a job's changes to some files, in a new change."""
 
     job_id: str
     paths: tuple[str, ...]
-    """Empty: all files that the job has changed."""
+    """The files to revert; empty: all files that the job has changed."""
     reason: str
     tasks: tuple[str, ...] = ()
-    """The tasks whose changes are taken out, also of jobs that it continues; empty: all of the job."""
+    """The tasks whose changes are reverted, including those of retried jobs; empty: all of the job."""
 
 
 class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PublishWork"):
@@ -126,7 +126,7 @@ class MergeWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """Offset of the record on `proposals`."""
     merge: MergeTry
     files: tuple[str, ...]
-    """Those that have changed since."""
+    """The edited files that have changed since the proposal's snapshot."""
     tried: tuple[Tried, ...] = ()
 
 
@@ -158,7 +158,7 @@ class Task(_Part, frozen=True, kw_only=True):
     reads: tuple[str, ...] = ()
     """Further paths that the agent is shown by name."""
     after: int = 0
-    """The snapshot must hold this change."""
+    """The change that the task's snapshot must include."""
     terms: Terms = Terms()
     overrides: tuple[StrategyOverride, ...] = ()
     """Strategies of the files that match a glob; the first match wins."""
@@ -166,7 +166,7 @@ class Task(_Part, frozen=True, kw_only=True):
     deadline_seconds: int = 600
     priority: int = 0
     former: EarlierProposal | None = None
-    """For a later round: what the agent is to go on from."""
+    """The proposal of an earlier round, from which the agent continues."""
     is_last_call: bool = False
     """The deadline has passed: propose a result that is stored already, and run no agent."""
     directory: str = ""

@@ -36,17 +36,17 @@ _MONTH = {"cleanup.policy": "delete", "retention.ms": str(30 * _DAY_MS)}
 
 @dataclass(frozen=True, slots=True)
 class TopicSettings:
-    """What a topic is created with, and checked against at start."""
+    """The configuration that a topic is created with, and checked against at startup."""
 
     name: str
     config: dict[str, str]
 
 
 def check_role(role: str) -> str:
-    """The role's name, if it can be part of a topic name.
+    """Return the name of a role, after checking it.
 
     Raises:
-        BadInput: it can't.
+        BadInput: the name can't be part of a topic name.
     """
     if not _ROLE.match(role):
         raise BadInput(
@@ -71,17 +71,17 @@ class Topics:
 
     @property
     def submission_answers(self) -> str:
-        """What became of each submission, as JSON. Key: that of the submission."""
+        """The answer to each submission, as JSON. Key: the submission's key."""
         return f"{self.prefix}.submissions.answers"
 
     @property
     def proposals(self) -> str:
-        """What agents, git and people propose, kept for ever: decides what lands. Key: workspace."""
+        """The proposals of agents, git and people, kept for ever. Key: workspace."""
         return f"{self.prefix}.proposals"
 
     @property
     def results(self) -> str:
-        """What tasks came to, before it is proposed. Key: task id."""
+        """The results of tasks, stored before they are proposed. Key: task id."""
         return f"{self.prefix}.results"
 
     @property
@@ -96,19 +96,19 @@ class Topics:
 
     @property
     def dead_letters(self) -> str:
-        """The raw bytes that could not be handled. Key: as it was."""
+        """The raw bytes that could not be handled. Key: the original record's key."""
         return f"{self.prefix}.dead-letters"
 
     def tasks(self, role: str) -> str:
-        """The queue of a role. Key: file key, or the task's id if it is about no file."""
+        """Return the topic of a role's tasks. Key: file key, or the task's id if it has no path."""
         return f"{self.prefix}.tasks.{check_role(role)}"
 
     def group(self, consumer: str) -> str:
-        """The consumer group of a kind of process."""
+        """Return the consumer group of a kind of process."""
         return f"{self.prefix}.{consumer}"
 
     def settings(self, roles: tuple[str, ...]) -> tuple[TopicSettings, ...]:
-        """All topics of a fleet with these roles, with their settings."""
+        """Return all topics of a fleet with these roles, with their settings."""
         kept = {
             # Uncompressed, so that the broker applies the limit to what a reader gets.
             self.submissions: _MONTH | _sized(MAX_RECORD_BYTES) | {"compression.type": "uncompressed"},
@@ -128,12 +128,12 @@ def _sized(limit: int) -> dict[str, str]:
 
 
 def file_key(workspace: str, path: str) -> str:
-    """The partition key of everything about a file. A workspace name holds no colon."""
+    """Return the partition key of all records about a file. A workspace name contains no colon."""
     return f"{workspace}:{path}"
 
 
 def split_file_key(key: str) -> tuple[str, str]:
-    """Workspace and path of a file key."""
+    """Split a file key into workspace and path."""
     workspace, _, path = key.partition(":")
     return workspace, path
 
@@ -160,5 +160,5 @@ def murmur2(data: bytes) -> int:
 
 @lru_cache(maxsize=16_384)
 def partition_of(key: str, partitions: int) -> int:
-    """The partition of a key: the same that librdkafka's `murmur2_random` and Java's clients choose."""
+    """Return the partition that librdkafka's `murmur2_random` and Java's clients choose for a key."""
     return (murmur2(key.encode()) & 0x7FFFFFFF) % partitions

@@ -25,9 +25,9 @@ from codeconvoy.workers.projection.projector import WORKSPACES
 from codeconvoy.workers.projection.record_reader import RecordReader
 from codeconvoy.workers.projection.workspace_fields import round_field, round_in
 from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.resolution.three_way import Clash, MergedTree, merge_trees
 from codeconvoy.workers.resolution.validate import objections, unreadable
-from codeconvoy.workers.tasks.git.revert import merge_text
 from codeconvoy.workers.tasks.merge_sides import MergeSides, read_sides
 from codeconvoy.workers.tasks.merge_tasks import merged_edits
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -194,7 +194,7 @@ def _favored(path: str, sides: Sides, *, ours: bool) -> bytes | None:
     whole = sides.ours if ours else sides.theirs
     if sides.ours is None or sides.theirs is None:
         return whole
-    merged = merge_text(sides.ours, sides.base or b"", sides.theirs, "ours" if ours else "theirs")
+    merged = merge_text(sides, "ours" if ours else "theirs")
     return whole if merged is None or objections(path, merged, sides) else merged
 
 

@@ -22,7 +22,6 @@ from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.bus.records import key_of
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.resolution.object_store import object_store
 from codeconvoy.workers.store.reads import batches
 
 STOP_SECONDS = 60.0
@@ -67,9 +66,8 @@ class Migration:
         self._report(f"Reading {old.events} and {old.jobs}…")
         self._foreign.clear()
         events, facts = await self._read(old.events, OldEvent), await self._read(old.jobs, OldFact)
-        with object_store() as store:
-            plan = MigrationPlan(fleet.topics, partial(open_source, cache=fleet.cache), store.merge_file)
-            plan.add(events, facts)
+        plan = MigrationPlan(fleet.topics, partial(open_source, cache=fleet.cache))
+        plan.add(events, facts)
         if newer := self._foreign.count(b"\xc3\x01") + self._foreign.count(b"\0\0"):
             plan.summary.left_out.append(f"records that are newer or damaged ({newer}), in the old topics")
         if old.proposals in counts:

@@ -4,16 +4,16 @@ An edit named its parents. Concurrent edits made several heads, and readers saw 
 resolution joined them. While a conflict was being resolved, other edits were deferred.
 """
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from io import BytesIO
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.migration.old_records import OldEvent, OldPatch
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import merge_text
 
-MergeFile = Callable[[Sequence[bytes]], bytes | None]
-"""Merges base, ours and theirs. Returns None if they conflict."""
 RESOLVED, REVIEWED, TESTED = "CONFLICT_RESOLVED", "REVIEW_SUBMITTED", "TEST_EXECUTED"
 
 
@@ -35,13 +35,13 @@ class OldVersion(NamedTuple):
 class OldFile:
     """The history of one file."""
 
-    def __init__(self, events: Iterable[OldEvent], dead: Collection[str], merge: MergeFile) -> None:
+    def __init__(self, events: Iterable[OldEvent], dead: Collection[str]) -> None:
         """`dead` names the edits that the old fleet refused, also for exceeding the limits of its memory."""
         self.line: list[OldVersion] = []
         """What readers saw, one author after the other, with the reviews and test runs in between."""
         self.edits: dict[str, OldVersion] = {}
         """The valid edits by id, in the order of the log."""
-        self._dead, self._merge = dead, merge
+        self._dead = dead
         self._heads: set[str] = set()
         self._visible = ""
         self._settled: set[str] = set()
@@ -126,7 +126,7 @@ class OldFile:
             base = self._before(side.event)
             if base is None or now is None or side.content is None:
                 continue
-            if (merged := self._merge((base, now, side.content))) is not None:
+            if (merged := merge_text(Sides(base, now, side.content))) is not None:
                 versions.append(side._replace(content=merged, merged_by="three_way"))
                 now = merged
         return [*versions, resolution._replace(event=last.event, merged_by=resolution.event.payload.strategy)]

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.orchestrator.migration.old_files import MergeFile, OldFile
+from codeconvoy.orchestrator.migration.old_files import OldFile
 from codeconvoy.orchestrator.migration.old_jobs import UNFINISHED, OldJob
 from codeconvoy.orchestrator.migration.old_records import OldEvent, OldFact
 from codeconvoy.orchestrator.migration.workspaces import SOURCE, NewWorkspace
@@ -40,10 +40,10 @@ class MigrationSummary:
 class MigrationPlan:
     """The new logs."""
 
-    def __init__(self, topics: Topics, open_commit: Callable[[str, str], Source], merge: MergeFile) -> None:
+    def __init__(self, topics: Topics, open_commit: Callable[[str, str], Source]) -> None:
         self.summary = MigrationSummary(topics.prefix)
         self.logs = defaultdict[TopicPartition, list[Any]](list)
-        self._topics, self._open_commit, self._merge = topics, open_commit, merge
+        self._topics, self._open_commit = topics, open_commit
 
     def add(self, events: Iterable[OldEvent], facts: Iterable[OldFact]) -> None:
         """Plan the records for the old ones, which are in log order. Repeated ones count once."""
@@ -57,8 +57,8 @@ class MigrationPlan:
             workspace = NewWorkspace(name, jobs[name], self._log(self._topics.proposals, name))
             if begun := [job for job in jobs[name] if job.imports]:
                 dead = {event_id for job in jobs[name] for event_id in job.dead_edits()}
-                folded = {path: OldFile(one.values(), dead, self._merge) for path, one in files[name].items()}
-                workspace.restore(folded, self._source(begun[-1]), self._merge)
+                folded = {path: OldFile(one.values(), dead) for path, one in files[name].items()}
+                workspace.restore(folded, self._source(begun[-1]))
                 self._add_workspace(workspace)
             elif files[name]:
                 self.summary.left_out.append(f"workspace {name!r}: no job names its repository")

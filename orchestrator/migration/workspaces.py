@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
 
-from codeconvoy.orchestrator.migration.old_files import REVIEWED, TESTED, MergeFile, OldFile, OldVersion
+from codeconvoy.orchestrator.migration.old_files import REVIEWED, TESTED, OldFile, OldVersion
 from codeconvoy.orchestrator.migration.old_jobs import NewChange, OldJob, strategy_of
 from codeconvoy.orchestrator.migration.old_records import OldEvent, OldPayload
 from codeconvoy.schemas import ids
@@ -33,6 +33,8 @@ from codeconvoy.schemas.workspace.state import NO_FILE, File, Workspace
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import files_of
+from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.tasks.git.enter_workspace import listed_parts
 from codeconvoy.workers.tasks.git.workspace_access import parts_of
 
@@ -58,7 +60,7 @@ class NewWorkspace:
         self._credited: set[str] = set()
         self._held: dict[tuple[str, Entry | None], File] = {}
 
-    def restore(self, files: Mapping[str, OldFile], source: Source | None, merge: MergeFile) -> None:
+    def restore(self, files: Mapping[str, OldFile], source: Source | None) -> None:
         """Make all records. `source` is the repository at the last import; None if it can't be read."""
         tree = files_of(source.repo, source.commit) if source else {}
         self._open(source.commit if source else NO_COMMIT, tree)
@@ -67,7 +69,7 @@ class NewWorkspace:
         versions = heapq.merge(*lines, key=lambda version: version.event.timestamp)
         for _, together in groupby(versions, lambda version: (version.event.task_id, version.event.round)):
             self._land(list(together))
-        if source is not None and (committed := list(self._committed(files, source, tree, merge))):
+        if source is not None and (committed := list(self._committed(files, source, tree))):
             self._land(committed)
         self._keep_drafts(files)
         rounds = defaultdict[str, list[str]](list)
@@ -114,7 +116,7 @@ class NewWorkspace:
                 self.changes[job_id].append(NewChange(self.state.changes, event.task_id, paths))
 
     def _committed(
-        self, files: Mapping[str, OldFile], source: Source, tree: Mapping[str, Entry], merge: MergeFile
+        self, files: Mapping[str, OldFile], source: Source, tree: Mapping[str, Entry]
     ) -> Iterator[OldVersion]:
         """Yield the files that users have changed since their last import, so that no commit is undone."""
         imported = {file["path"]: file["event_id"] for _, one in self._imports for file in one["files"]}
@@ -128,7 +130,7 @@ class NewWorkspace:
             is_file = entry is not None and entry.mode in (Mode.FILE, Mode.EXECUTABLE)
             content, ours = read_blob(source.repo, entry.blob) if entry and is_file else None, file.line[-1]
             if is_settled and known and known.content and ours.content and content:
-                content = merge((known.content, ours.content, content)) or content
+                content = merge_text(Sides(known.content, ours.content, content)) or content
             event = OldEvent("", "FILE_IMPORTED", name, path, "", task_id, 1, SOURCE, GIT_ROLE, at, payload)
             yield OldVersion(event, content, entry is not None and entry.mode is Mode.EXECUTABLE)
 

@@ -29,8 +29,9 @@ from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.tasks.git.git_tasks import GitTasks
-from codeconvoy.workers.tasks.git.revert import merge_text
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from tests.support.memory_workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
@@ -172,7 +173,7 @@ class GitWorld:
                 ours = self.log.content(file)
                 ours = read_blob(repo, file.entry.blob) if ours is None else ours
                 theirs = edit.content if edit.content is not None else read_blob(repo, edit.result.blob)
-                merged = merge_text(ours, read_blob(repo, edit.base.blob), theirs)
+                merged = merge_text(Sides(read_blob(repo, edit.base.blob), ours, theirs))
             if merged is None:
                 failed = Unmerged(merge=conflict.merge, reason=f"{edit.path} conflicts")
                 self.log.add(msgspec.structs.replace(record, payload=failed))

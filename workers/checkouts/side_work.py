@@ -18,6 +18,8 @@ from codeconvoy.workers.checkouts.git_directory import current_branch
 from codeconvoy.workers.checkouts.own_objects import OwnObjects, UnreadableObject
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.resolution.object_store import ObjectStore, object_store
+from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.sandbox.directory import Directory
 
 _MAX_REFS_BYTES = 64 * 1024**2
@@ -40,7 +42,7 @@ def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequenc
                             _content(objects, before),
                             FileChange(path, before, after, _content(objects, after)),
                         )
-                        if not _is_applied(store, checkout, edited.get(path), base, change):
+                        if not _is_applied(checkout, edited.get(path), base, change):
                             found[path, after] = _left_out(path, f"in {place}", _patch(store, base, change))
             except UnreadableObject:
                 found[place, None] = _left_out(place, "it is packed or too large to be read", b"")
@@ -110,9 +112,7 @@ def _content(objects: OwnObjects, entry: Entry | None) -> bytes:
     return b"" if entry is None or entry.mode is Mode.SUBMODULE else objects.read(entry.blob)
 
 
-def _is_applied(
-    store: ObjectStore, checkout: Checkout, edit: FileChange | None, base: bytes, change: FileChange
-) -> bool:
+def _is_applied(checkout: Checkout, edit: FileChange | None, base: bytes, change: FileChange) -> bool:
     """Whether merging a change would leave its file as it is, as after `git stash apply` or a squash."""
     now, before, after = (
         edit.after if edit else checkout.tree.committed.get(change.path),
@@ -124,7 +124,7 @@ def _is_applied(
     if before is not None and before.mode != after.mode != now.mode:
         return False
     content = (edit.content if edit and edit.content is not None else checkout.content_of(change.path)) or b""
-    return store.merge_file((base, content, change.content or b"")) == content
+    return merge_text(Sides(base, content, change.content or b"")) == content
 
 
 def _patch(store: ObjectStore, base: bytes, change: FileChange) -> bytes:

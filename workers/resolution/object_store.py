@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pygit2
 from pygit2 import IndexEntry, Oid
-from pygit2.enums import DiffOption, FileMode, MergeFavor, MergeFileFlag, MergeFlag, ObjectType
+from pygit2.enums import DiffOption, FileMode, MergeFlag, ObjectType
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
@@ -60,20 +60,6 @@ class ObjectStore:
         """git's merge, which follows renamed files, of three trees: base, ours, theirs."""
         base, ours, theirs = trees
         return self._repository.merge_trees(base, ours, theirs, flags=MergeFlag.FIND_RENAMES)
-
-    def merge_file(
-        self,
-        sides: Sequence[bytes],
-        *,
-        how: MergeFileFlag = MergeFileFlag.DEFAULT,
-        favor: MergeFavor = MergeFavor.NORMAL,
-    ) -> bytes | None:
-        """git's merge of a file: its base, ours and theirs. None if git can't merge them."""
-        for side in sides:
-            self.add(side)
-        base, ours, theirs = (self.tree({"file": file_entry(side)}) for side in sides)
-        index = self._repository.merge_trees(base, ours, theirs, file_flags=how, favor=favor)
-        return None if index.conflicts else self.content(str(index["file"].id))
 
     def renames(self, base: Oid, side: Oid) -> Mapping[str, str]:
         """The former paths of the files that a side has renamed, by their new paths."""

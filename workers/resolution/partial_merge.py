@@ -1,13 +1,9 @@
 """git's merge of two sides of a file as far as it goes: what git can't merge becomes regions."""
 
-from collections.abc import Iterator
-
-from pygit2.enums import MergeFileFlag
-
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.resolution.object_store import object_store
 from codeconvoy.workers.resolution.regions import BINARY_PROBE, PartialMerge, Region, lines
 from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import mark_text
 
 MAX_REGIONS = 20
 MAX_REGION_BYTES = 64 * 1024
@@ -25,9 +21,10 @@ def partial_merge(sides: Sides) -> PartialMerge:
     if sides.ours is None or sides.theirs is None:
         raise AgentError("one side deleted the file")
     texts = (sides.base or b"", sides.ours, sides.theirs)
-    if any(b"\0" in text[:BINARY_PROBE] for text in texts):
+    marked = mark_text(Sides(*map(_masked, texts)), "diff3")
+    if marked is None or any(b"\0" in text[:BINARY_PROBE] for text in texts):
         raise AgentError("the file is binary")
-    around, regions = _split(_marked(*map(_masked, texts)))
+    around, regions = _split(marked.content)
     if not regions:
         raise AgentError("git merges these sides: there is no conflicting region")
     if len(regions) > MAX_REGIONS:
@@ -37,16 +34,6 @@ def partial_merge(sides: Sides) -> PartialMerge:
         reason = f"the conflicting regions hold {size} bytes, at most {MAX_REGION_BYTES} are merged so"
         raise AgentError(reason)
     return PartialMerge(around, regions, (sides.ours, sides.theirs))
-
-
-def _marked(*texts: bytes) -> bytes:
-    """git's merge of base and sides, where they clash between markers that hold the base as well (`zdiff3`:
-    what both sides have in common at the ends of a region is not in it)."""
-    flags = MergeFileFlag.STYLE_ZDIFF3 | MergeFileFlag.ACCEPT_CONFLICTS
-    with object_store() as store:
-        merged = store.merge_file(texts, how=flags)
-    assert merged is not None, "conflicts are accepted"
-    return merged
 
 
 def _masked(content: bytes) -> bytes:
@@ -70,15 +57,15 @@ def _split(marked: bytes) -> tuple[tuple[bytes, ...], tuple[Region, ...]]:
         else:
             assert line.startswith((_OPEN, _BASE, _DIVIDER, _CLOSE)), line
             sections.append([])
-    texts = [_unmasked(section) for section in sections]
-    regions = tuple(
-        Region(number, base, (one, other)) for number, (one, base, other) in enumerate(_triples(texts), 1)
-    )
-    return tuple(texts[0::4]), regions
-
-
-def _triples(texts: list[bytes]) -> Iterator[tuple[bytes, bytes, bytes]]:
-    """Of texts that come in fours (around, ours, base, theirs) the last three of each."""
-    for start in range(1, len(texts), 4):
-        one, base, other = texts[start : start + 3]
-        yield one, base, other
+    regions: list[Region] = []
+    for start in range(0, len(sections) - 1, 4):
+        before, one, base, other, after = sections[start : start + 5]
+        # Common lines at the ends leave the region. `--zdiff3` does the same, but needs git 2.35.
+        while one and one[:1] == other[:1]:
+            before.append(one.pop(0))
+            del other[0]
+        while one and one[-1:] == other[-1:]:
+            after.insert(0, one.pop())
+            del other[-1]
+        regions.append(Region(len(regions) + 1, _unmasked(base), (_unmasked(one), _unmasked(other))))
+    return tuple(map(_unmasked, sections[::4])), tuple(regions)

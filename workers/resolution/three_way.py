@@ -6,13 +6,12 @@ Whole trees and not files, so that an edit follows a file that was renamed meanw
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from pygit2.enums import MergeFavor
-
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.resolution.object_store import ObjectStore, Tree, entry_of, object_store
 from codeconvoy.workers.resolution.regions import BINARY_PROBE
 from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import merge_text
 
 _TEXT = frozenset({Mode.FILE, Mode.EXECUTABLE})
 """Modes of files that have lines. That of a symlink is its destination, and a submodule has no content."""
@@ -91,17 +90,13 @@ def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, byt
 def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
     """Keep the lines of both sides in the clashing files for which the repository asks for that."""
     files, merged, clashes = dict(tree.files), list(tree.merged), []
-    with object_store() as store:
-        for clash in tree.clashes:
-            sides = clash.sides
-            content = None
-            if sides is not None and is_union(clash.path):
-                content = store.merge_file([side or b"" for side in sides], favor=MergeFavor.UNION)
-            if sides is None or content is None:
-                clashes.append(clash)
-                continue
-            files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
-            merged.append(MergedFile(clash.path, content, sides))
+    for clash in tree.clashes:
+        content = merge_text(clash.sides, "union") if clash.sides and is_union(clash.path) else None
+        if clash.sides is None or content is None:
+            clashes.append(clash)
+            continue
+        files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
+        merged.append(MergedFile(clash.path, content, clash.sides))
     return MergedTree(files, tuple(merged), tuple(clashes))
 
 

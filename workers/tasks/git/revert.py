@@ -4,7 +4,6 @@ What others have built on can't always be told from the job's work: such a file 
 """
 
 import asyncio
-import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,12 +19,13 @@ from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.proposals import MAX_EDITS, Edit, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import RevertWork, Task
-from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.incoming import incoming
 from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.tasks.git.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5
@@ -72,30 +72,11 @@ def _without(now: Version, step: OwnChange) -> Version | None:
     if any(entry is None or entry.mode in (Mode.SYMLINK, Mode.SUBMODULE) for entry in entries):
         return None
     here, before, after = (entry for entry in entries if entry is not None)
-    content = merge_text(now.content or b"", step.after.content or b"", step.before.content or b"")
+    content = merge_text(Sides(step.after.content, now.content, step.before.content))
     if content is None:
         return None
     mode = before.mode if here.mode is after.mode else here.mode
     return Version(Entry(blob=blob_id(content), mode=mode), content)
-
-
-def merge_text(ours: bytes, base: bytes, theirs: bytes, favor: str = "") -> bytes | None:
-    """git's three-way merge of a text; None if it conflicts, or is binary.
-
-    `favor` names the side that wins on lines that both have changed: `ours` or `theirs`.
-    """
-    if base == theirs:
-        return ours
-    with tempfile.TemporaryDirectory(prefix="convoy-revert-") as name:
-        sides = [Path(name, side) for side in ("ours", "base", "theirs")]
-        for path, content in zip(sides, (ours, base, theirs), strict=True):
-            path.write_bytes(content)
-        try:
-            how = [f"--{favor}"] if favor else []
-            git(None, ["merge-file", "--quiet", *how, "--", *map(str, sides)])
-        except GitFailed:
-            return None
-        return sides[0].read_bytes()
 
 
 async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Proposed:

@@ -16,7 +16,6 @@ from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.resolution.object_store import object_store
 from tests.record.released_fleet import TEXT
 from tests.record.scenario_format_0 import COMMIT
 from tests.support.git_repos import commit
@@ -47,18 +46,12 @@ THIRD = edit("three", "abC", "base")
 
 
 @pytest.fixture
-def merge():
-    with object_store() as store:
-        yield store.merge_file
-
-
-@pytest.fixture
-def plan(tmp_path, merge):
+def plan(tmp_path):
     """Plans a migration. The tip of the project's copy stands for the commit of the last import."""
     subprocess.run(["tar", "-xmof", RECORDING.folder / "files.tar.gz", "-C", tmp_path], check=True)
 
     def make(events=EVENTS, facts=FACTS):
-        made = MigrationPlan(Topics(), lambda *_: open_source(f"{tmp_path}/project", "HEAD", tmp_path), merge)
+        made = MigrationPlan(Topics(), lambda *_: open_source(f"{tmp_path}/project", "HEAD", tmp_path))
         made.add(events, facts)
         return made
 
@@ -88,8 +81,8 @@ def final_contents(made):
         ([edit("dead", "abC", "base"), edit("child", "abD", "dead")], "", "two"),
     ],
 )
-def test_forks_become_a_line_in_which_each_author_has_a_version(later, line, unresolved, merge):
-    file = OldFile([*FORK, *later], {"dead"}, merge)
+def test_forks_become_a_line_in_which_each_author_has_a_version(later, line, unresolved):
+    file = OldFile([*FORK, *later], {"dead"})
     versions = [f"{one.event.role}:{one.content[::6].decode()}" for one in file.line]
     assert versions == ["base:abc", "one:Abc", *line.split()]
     assert [name for name, one in file.edits.items() if not file.is_settled(one)] == unresolved.split()

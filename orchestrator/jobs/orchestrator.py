@@ -3,13 +3,12 @@
 The job's fold decides; this carries out its commands.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
@@ -20,42 +19,19 @@ from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
-from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.limits import key_text
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.bus.records import decoded
 from codeconvoy.workers.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
-from codeconvoy.workers.projection import job_fields as job_states
-from codeconvoy.workers.store.reads import ReadFields
+from codeconvoy.workers.projection.job_projector import JobConsumer
 
 NAME = "orchestrator"
 
 
-class Orchestrator(FoldConsumer[JobState]):
+class Orchestrator(JobConsumer):
     """The orchestrator, as a `FoldConsumer`."""
 
     name = NAME
-
-    def __init__(self, codec: Codec, topics: Topics) -> None:
-        self._codec, self._topics = codec, topics
-        self.topic = topics.jobs
-
-    @override
-    def empty(self, key: str) -> JobState:
-        return JobState(job_id=key)
-
-    @override
-    async def load(self, wanted: Mapping[str, Wanted[JobState]], read: ReadFields) -> Mapping[str, JobState]:
-        return await job_states.load_all(not_loaded(wanted), read)
-
-    @override
-    def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
-        return job_states.dump(before, after)
-
-    @override
-    def weigh(self, state: JobState) -> int:
-        return job_states.weight_of(state)
 
     @override
     def wait(self, state: JobState) -> int | None:

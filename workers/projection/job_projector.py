@@ -11,7 +11,7 @@ from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.bus.records import decoded
-from codeconvoy.workers.engine.fold_consumer import Wanted, not_loaded
+from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
 from codeconvoy.workers.projection import job_fields as job_states
 from codeconvoy.workers.projection.projector import Silent
 from codeconvoy.workers.store.reads import ReadFields
@@ -20,13 +20,11 @@ JOBS = "jobs"
 """The name of the projection: part of its Redis keys and group."""
 
 
-class JobProjector(Silent[JobState]):
-    """The projection of jobs."""
-
-    name = JOBS
+class JobConsumer(FoldConsumer[JobState]):
+    """Base of the consumers of `jobs`, which all store a job's state in the same fields."""
 
     def __init__(self, codec: Codec, topics: Topics) -> None:
-        self._codec = codec
+        self._codec, self._topics = codec, topics
         self.topic = topics.jobs
 
     @override
@@ -44,6 +42,12 @@ class JobProjector(Silent[JobState]):
     @override
     def weigh(self, state: JobState) -> int:
         return job_states.weight_of(state)
+
+
+class JobProjector(JobConsumer, Silent[JobState]):
+    """The projection of jobs."""
+
+    name = JOBS
 
     @override
     def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:

@@ -4,7 +4,6 @@ import asyncio
 import fcntl
 import os
 import shlex
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -32,7 +31,6 @@ class CommandOutcome:
     exit_code: int
     """128 + N if signal N ended it; -1: not executed; 1 instead of 0 if its tests reported otherwise."""
     timed_out: bool
-    duration_ms: int
     output_tail: bytes
     """The end of stdout and stderr, in one."""
     sandbox: str
@@ -105,19 +103,17 @@ async def run(
 def not_executed(why: Unavailable) -> CommandOutcome:
     """The outcome of a command for which there is no sandbox."""
     unset = why.limits if isinstance(why, Unlimited) else ()
-    return CommandOutcome(-1, False, 0, f"{why.reason}. {why.remedy}".encode(), "none", unset)
+    return CommandOutcome(-1, False, f"{why.reason}. {why.remedy}".encode(), "none", unset)
 
 
 async def _finish(
     place: Sandbox, session: Session, command: str, log: CommandLog, limits: Limits
 ) -> CommandOutcome:
     """Wait for a started command, and keep the end of its output."""
-    begun = time.monotonic()
     status, tail = await log.record(command, session, limits.output_bytes)
     return CommandOutcome(
         exit_code=status,
         timed_out=session.timed_out,
-        duration_ms=round((time.monotonic() - begun) * 1000),
         output_tail=tail,
         sandbox="bubblewrap" if place.is_walled else "unsandboxed",
         unset_limits=session.unset_limits,

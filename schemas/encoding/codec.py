@@ -1,23 +1,19 @@
-"""Turns records into bytes and back, by the `.avsc` files of this package.
+"""Encodes and decodes records as Avro, with the `.avsc` files of this package.
 
-Two framings. Avro single-object encoding, by default: C3 01, the schema's CRC-64-AVRO
-fingerprint (8 bytes, little-endian), the Avro body. Confluent's wire format, where a schema
-registry is configured: 00, the schema's id (4 bytes, big-endian), the body. With a registry both
-are read. Dead letters are always single-object, for they travel in a header.
+There are two framings. The default is Avro's single-object encoding: C3 01, the schema's CRC-64-AVRO
+fingerprint (8 bytes, little-endian), the body. If a schema registry is configured, Confluent's wire format is
+written (00, the schema's id in 4 bytes, big-endian, the body), and both are read. Dead letters always use
+single-object encoding, because they travel in a header.
 
-Bytes of the current schemas are written and read by functions that are made for them (see
-`compiled`); fastavro does it with any other schema, and says what is wrong where that fails.
-
-Schemas are pinned: bytes are only ever decoded with a schema of this package, the current ones
-and those under `released/<version>/` (which stay readable for ever), so nobody can send a schema
-that explodes. To release, copy `*.avsc` to a new folder under `released/`.
+Bytes are decoded only with the current schemas and those under `released/<version>/`, because a recursive
+schema from outside could crash the decoder. To release, copy `*.avsc` to a new folder under `released/`.
 """
 
 import json
 import struct
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from functools import cache, cached_property, lru_cache
+from functools import cache, lru_cache
 from importlib import resources
 from importlib.resources.abc import Traversable
 from io import BytesIO
@@ -28,7 +24,6 @@ import msgspec
 from fastavro.schema import fingerprint, to_parsing_canonical_form
 
 from codeconvoy.schemas.dead_letters import DeadLetter
-from codeconvoy.schemas.encoding.compiled import Compiled, compile_record
 from codeconvoy.schemas.encoding.record_rules import problem
 from codeconvoy.schemas.errors import Flaw, TooLarge, Undecodable, Unencodable
 from codeconvoy.schemas.events import Event
@@ -56,7 +51,7 @@ MAX_BYTES: Mapping[type, int] = {
     Task: MAX_RECORD_BYTES,
     DeadLetter: MAX_RECORD_BYTES,
 }
-"""Caps of encoded records."""
+"""The size limit of an encoded record of each kind."""
 _UNIONS: Mapping[type[Record], tuple[str, ...]] = {
     ProposalRecord: ("payload", "result"),
     StoredResult: ("proposal.payload", "result"),
@@ -65,24 +60,24 @@ _UNIONS: Mapping[type[Record], tuple[str, ...]] = {
     Task: ("work",),
     DeadLetter: (),
 }
-"""The way to a record's unions of records, from the outside in: their branches are named by a tag."""
+"""The fields of each kind that are unions of records, outermost first. Each is a field of the one before."""
 
 _TAG = "-type"
-"""The tag's field in fastavro and in the structs alike."""
+"""The field in which a struct names its branch of a union."""
 
 _SINGLE_OBJECT = b"\xc3\x01"
 _CONFLUENT = b"\x00"
 _MALFORMED = (ValueError, TypeError, AttributeError, LookupError, OverflowError, struct.error)
-"""What is raised on types that do not fit (fastavro's and msgspec's own errors are among these)."""
+"""The errors that fastavro and msgspec raise for values of the wrong type."""
 
 Schema = dict[str, Any]
 
 
 class Registry(Protocol):
-    """A schema registry, as far as the codec needs it (see `schemas.registry`)."""
+    """The operations of a schema registry that the codec needs."""
 
     def register(self, subject: str, schema: str) -> int:
-        """The id of this schema, which is registered under the subject if it was not yet.
+        """Register a schema under a subject unless it exists there, and return its id.
 
         Raises:
             Unavailable: the registry can't be reached, or refuses.
@@ -90,7 +85,7 @@ class Registry(Protocol):
         ...
 
     def schema(self, schema_id: int) -> str | None:
-        """The schema of this id, None where there is none.
+        """Return the schema with this id, or None if there is none.
 
         Raises:
             Unavailable: the registry can't be reached.
@@ -98,25 +93,14 @@ class Registry(Protocol):
         ...
 
 
-@dataclass(frozen=True)
-class _Writer:
-    """A schema that bytes may have been written with. What it takes to use it is made at its first use: a
-    process that starts needs few of them."""
+@dataclass(frozen=True, slots=True)
+class _WriterSchema:
+    """A schema that bytes may have been written with."""
 
     kind: type[Record]
     text: str
-    current: Self | None = None
-    """The current schema, where it is another one."""
-
-    @cached_property
-    def schema(self) -> Schema:
-        """As fastavro has parsed it."""
-        return _parsed(self.text)
-
-    @cached_property
-    def compiled(self) -> Compiled | None:
-        """What reads these bytes, where it is the very shape of the record."""
-        return _compiled(self.kind, self.text) if self.current is None else None
+    reader_text: str | None = None
+    """The current schema of the kind, if this one is older."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +112,7 @@ class SchemaSet:
 
     @classmethod
     def of_package(cls) -> Self:
-        """The `.avsc` files that this package ships."""
+        """Load the `.avsc` files that this package ships."""
         folder = resources.files("codeconvoy.schemas")
         released = [
             (kind, version.joinpath(name).read_text("utf-8"))
@@ -144,18 +128,18 @@ def _folders(folder: Traversable) -> list[Traversable]:
 
 @dataclass(frozen=True, slots=True)
 class Codec:
-    """Encodes and decodes every record. Make it with `Codec.create`, once a process."""
+    """Encodes and decodes every record. Call `Codec.create` once in each process."""
 
-    _current: Mapping[type[Record], "_Writer"]
+    _current: Mapping[type[Record], _WriterSchema]
     _markers: Mapping[type[Record], bytes]
-    """What stands before a record's body where no registry is used: marker and fingerprint."""
-    _writers: Mapping[bytes, _Writer]
-    """By fingerprint."""
+    """The single-object header of each kind: marker and fingerprint."""
+    _writers: Mapping[bytes, _WriterSchema]
+    """All known schemas, by fingerprint."""
     _registry: Registry | None = None
     _ids: Mapping[tuple[type[Record], str], int] = field(default_factory=dict)
     """The registry's ids of the current schemas, by kind and (for tasks) role."""
-    _by_id: dict[int, _Writer] = field(default_factory=dict)
-    """What the registry's ids stand for, as far as they were met."""
+    _by_id: dict[int, _WriterSchema] = field(default_factory=dict)
+    """The schemas of the registry ids that have been seen so far."""
 
     @classmethod
     def create(
@@ -165,7 +149,7 @@ class Codec:
         roles: Iterable[str] = (),
         schemas: SchemaSet | None = None,
     ) -> Self:
-        """A codec; with a registry, one that registers the schemas now and uses Confluent's framing.
+        """Create a codec. With a registry, register the schemas now and use Confluent's framing.
 
         Args:
             registry: where to register, under the subjects `<topic>-value`.
@@ -177,24 +161,27 @@ class Codec:
             Unavailable: the registry can't be used.
         """
         texts = schemas or SchemaSet.of_package()
-        current = {kind: _Writer(kind, text) for kind, text in texts.current.items()}
-        writers = {_fingerprint(text): _Writer(kind, text, current[kind]) for kind, text in texts.released}
-        prints = {kind: _fingerprint(text) for kind, text in texts.current.items()}
-        writers |= {prints[kind]: writer for kind, writer in current.items()}
+        current = {kind: _WriterSchema(kind, text) for kind, text in texts.current.items()}
+        writers = {
+            _fingerprint(text): _WriterSchema(kind, text, texts.current[kind])
+            for kind, text in texts.released
+        }
+        fingerprints = {kind: _fingerprint(text) for kind, text in texts.current.items()}
+        writers |= {fingerprints[kind]: writer for kind, writer in current.items()}
         ids = {} if registry is None else _register(registry, topics or Topics(), roles, texts.current)
         by_id = {id_: current[kind] for (kind, _), id_ in ids.items()}
-        markers = {kind: _SINGLE_OBJECT + mark for kind, mark in prints.items()}
-        return cls(current, markers, writers, registry, ids, by_id)
+        headers = {kind: _SINGLE_OBJECT + mark for kind, mark in fingerprints.items()}
+        return cls(current, headers, writers, registry, ids, by_id)
 
     def encode(self, record: Record) -> bytes:
-        """The record's bytes, framed.
+        """Return the record's bytes, with their header.
 
         Raises:
             TooLarge: they would be over the cap of this kind.
             Unencodable: `decode` would refuse them.
         """
         writer = self._current[type(record)]
-        value = self._marker(record) + _written(record, writer)
+        value = self._header(record) + _write_body(record, writer)
         if found := problem(record):
             raise Unencodable(found)
         if len(value) > (cap := MAX_BYTES[writer.kind]):
@@ -202,32 +189,32 @@ class Codec:
         return value
 
     def decode(self, value: bytes, kind: type[R]) -> R:
-        """The record that the bytes hold, all of them.
+        """Decode exactly one record from the bytes.
 
         Raises:
-            Undecodable: they are not one whole, sane record of this kind; the flaw says why.
+            Undecodable: the bytes are not one complete, valid record of this kind.
             Unavailable: the registry was asked about an id and can't be reached.
         """
         if len(value) > (cap := MAX_BYTES[kind]):
             raise Undecodable(Flaw.OVERSIZE, f"{len(value)} bytes, over the cap of {cap}")
-        writer, start = self._writer(value)
+        writer, start = self._read_header(value)
         if writer.kind is not kind:
             raise Undecodable(
                 Flaw.WRONG_TYPES, f"it holds a {writer.kind.__name__}, where a {kind.__name__} belongs"
             )
-        record = _read(value, start, writer, kind)
+        record = _read_body(value, start, writer, kind)
         if found := problem(record):
             raise Undecodable(Flaw.WRONG_TYPES, found)
         return record
 
-    def _marker(self, record: Record) -> bytes:
-        """What stands before the record's body. A role that was not registered does without."""
+    def _header(self, record: Record) -> bytes:
+        """Return the record's header. Tasks of an unregistered role use single-object encoding."""
         kind = type(record)
         id_ = self._ids.get((kind, record.role if isinstance(record, Task) else "")) if self._ids else None
         return self._markers[kind] if id_ is None else _CONFLUENT + id_.to_bytes(4, "big")
 
-    def _writer(self, value: bytes) -> tuple[_Writer, int]:
-        """The schema that the bytes name, and where the body begins."""
+    def _read_header(self, value: bytes) -> tuple[_WriterSchema, int]:
+        """Return the schema that the header names, and the offset of the body."""
         if value.startswith(_SINGLE_OBJECT):
             mark, start = value[2:10], 10
             if len(value) < start:
@@ -244,7 +231,7 @@ class Codec:
             raise Undecodable(Flaw.TRUNCATED, "it ends within the marker")
         raise Undecodable(Flaw.NO_MARKER, f"it begins with {value[:2].hex() or 'nothing'}")
 
-    def _by_schema_id(self, registry: Registry, id_: int) -> _Writer:
+    def _by_schema_id(self, registry: Registry, id_: int) -> _WriterSchema:
         writer = self._by_id.get(id_)
         if writer is None:
             text = registry.schema(id_)
@@ -255,42 +242,25 @@ class Codec:
         return writer
 
 
-def _written(record: Record, writer: _Writer) -> bytes:
-    """The record's body.
+def _write_body(record: Record, writer: _WriterSchema) -> bytes:
+    """Encode a record without its header.
 
     Raises:
-        Unencodable: its values are not of the types that the schema wants.
+        Unencodable: a value does not have the type of its field.
     """
-    if writer.compiled is not None:
-        out = bytearray()
-        try:
-            writer.compiled.write(out, record)
-        except _MALFORMED:
-            pass  # what is wrong is said below
-        else:
-            return bytes(out)
     body = BytesIO()
     try:
         plain = msgspec.to_builtins(record, builtin_types=(bytes,))
         _untag(plain, _UNIONS[writer.kind])
-        fastavro.schemaless_writer(body, writer.schema, plain)
+        fastavro.schemaless_writer(body, _parse_schema(writer.text), plain)
     except _MALFORMED as error:
         raise Unencodable(f"{writer.kind.__name__}: {error}") from error
     return body.getvalue()
 
 
-def _read(value: bytes, start: int, writer: _Writer, kind: type[R]) -> R:
-    """The record whose body begins there."""
-    if writer.compiled is not None:
-        try:
-            record, end = writer.compiled.read(value, start)
-        except _MALFORMED:
-            pass  # a rarer spelling, or garbage: see below
-        else:
-            if end == len(value):
-                assert isinstance(record, kind)
-                return record
-    plain = _plain(value, start, writer)
+def _read_body(value: bytes, start: int, writer: _WriterSchema, kind: type[R]) -> R:
+    """Decode the record whose body begins at offset `start`."""
+    plain = _read_builtins(value, start, writer)
     _tag(plain, _UNIONS[writer.kind])
     try:
         return msgspec.convert(plain, kind)
@@ -298,15 +268,15 @@ def _read(value: bytes, start: int, writer: _Writer, kind: type[R]) -> R:
         raise Undecodable(Flaw.WRONG_TYPES, str(error)) from error
 
 
-def _plain(value: bytes, start: int, writer: _Writer) -> dict[str, Any]:
-    """The record as builtins; unions of records as (name, fields)."""
+def _read_builtins(value: bytes, start: int, writer: _WriterSchema) -> dict[str, Any]:
+    """Decode a body into dicts and lists. A union of records becomes a pair of name and fields."""
     source = BytesIO(value)
     source.seek(start)
     try:
         plain = fastavro.schemaless_reader(
             source,
-            writer.schema,
-            writer.current.schema if writer.current is not None else None,
+            _parse_schema(writer.text),
+            _parse_schema(writer.reader_text) if writer.reader_text else None,
             return_record_name=True,
             return_record_name_override=True,
         )
@@ -322,7 +292,7 @@ def _plain(value: bytes, start: int, writer: _Writer) -> dict[str, Any]:
 
 
 def _tag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:
-    """Turn fastavro's (name, fields) into fields with a tag, which is how the structs are told apart."""
+    """Turn fastavro's (name, fields) into the tagged dicts that msgspec reads."""
     for name in fields:
         plain, name = _parent(plain, name)
         branch = plain.get(name)
@@ -334,7 +304,7 @@ def _tag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:
 
 
 def _untag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:
-    """The reverse: with a tag fastavro would try every branch, with the pair it takes the named one."""
+    """Turn tagged dicts into (name, fields), so that fastavro need not try every branch of a union."""
     for name in fields:
         plain, name = _parent(plain, name)
         inner = plain.get(name)
@@ -345,43 +315,37 @@ def _untag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:
 
 
 def _parent(plain: dict[str, Any], name: str) -> tuple[dict[str, Any], str]:
-    """The record that holds a field, and the field's own name: `a.b` is the field b of the record a."""
+    """Resolve a dotted name: return the record that holds the field, and the field's own name."""
     *records, name = name.split(".")
     for record in records:
         plain = plain[record]
     return plain, name
 
 
-# What each codec needs of the same few schemas: those of a process share it, and those of its forks.
-
-
 @cache
-def _parsed(text: str) -> Schema:
+def _parse_schema(text: str) -> Schema:
     parsed = fastavro.parse_schema(json.loads(text))
     assert isinstance(parsed, dict)
     return parsed
 
 
-@cache
-def _compiled(kind: type[Record], text: str) -> Compiled | None:
-    return compile_record(kind, _parsed(text))
-
-
 @lru_cache(maxsize=1_000)
 def _fingerprint(text: str) -> bytes:
-    """CRC-64-AVRO of the schema's canonical form, little-endian as the framing wants it."""
+    """Return the CRC-64-AVRO of the schema's canonical form, little-endian."""
     return bytes.fromhex(fingerprint(to_parsing_canonical_form(json.loads(text)), "CRC-64-AVRO"))
 
 
 def _register(
     registry: Registry, topics: Topics, roles: Iterable[str], texts: Mapping[type[Record], str]
 ) -> dict[tuple[type[Record], str], int]:
-    """Register the schema of each topic's values; the ids, by kind and (for tasks) role."""
-    places: dict[tuple[type[Record], str], str] = {
+    """Register the schema of each topic's values. Return the ids, by kind and (for tasks) role."""
+    topic_names: dict[tuple[type[Record], str], str] = {
         (ProposalRecord, ""): topics.proposals,
         (StoredResult, ""): topics.results,
         (Event, ""): topics.events,
         (JobFact, ""): topics.jobs,
     }
-    places |= {(Task, role): topics.tasks(role) for role in roles}
-    return {place: registry.register(f"{topic}-value", texts[place[0]]) for place, topic in places.items()}
+    topic_names |= {(Task, role): topics.tasks(role) for role in roles}
+    return {
+        place: registry.register(f"{topic}-value", texts[place[0]]) for place, topic in topic_names.items()
+    }

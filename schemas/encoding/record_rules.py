@@ -1,8 +1,8 @@
 """Rules that a well-typed record must also fulfil, in every version of its schema.
 
-Types say that a round is a number; these rules say that it is not negative. What breaks them is garbage for
-every version: it is neither encoded nor accepted. Proposals, a job's spec and a plan are hardly judged here:
-they come from users and models, and are answered with a reason, not a dead letter.
+For example, a round is a number by its type, and not negative by these rules. A record that breaks a rule is
+neither encoded nor decoded. The contents of proposals, job specs and plans are validated elsewhere: they come
+from users and models, so a mistake in them gets an answer with a reason instead of a dead letter.
 """
 
 from collections.abc import Iterable, Mapping
@@ -47,63 +47,65 @@ EVENT_TYPES: Mapping[type, frozenset[EventType]] = {
 
 
 def problem(record: Checked) -> str:
-    """What is wrong with the record; empty if nothing is."""
+    """Return the first rule that the record breaks, or an empty string."""
     match record:
         case proposals.ProposalRecord():
-            return _workspace(record.workspace) or _not_negative("round", record.round)
+            return _workspace_problem(record.workspace) or _not_negative("round", record.round)
         case proposals.StoredResult():
             return problem(record.proposal)
         case events.Event():
-            return _event(record)
+            return _event_problem(record)
         case job_facts.JobFact():
-            return _fact(record.payload)
+            return _fact_problem(record.payload)
         case tasks.Task():
-            return _task(record)
+            return _task_problem(record)
         case DeadLetter():
             return ""
 
 
-def _event(event: events.Event) -> str:
+def _event_problem(event: events.Event) -> str:
     if event.event_type not in EVENT_TYPES.get(type(event.payload), ()):
         return f"event_type {event.event_type} holds a {type(event.payload).__name__}"
     return (
-        _workspace(event.workspace)
+        _workspace_problem(event.workspace)
         or _not_negative("round", event.round)
         or _not_negative("change", event.change)
-        or _paths("file_path", (event.file_path,))
+        or _paths_problem("file_path", (event.file_path,))
     )
 
 
-def _fact(payload: Any) -> str:
+def _fact_problem(payload: Any) -> str:
     match payload:
         case job_facts.TaskDispatched(also=also):
             return _not_negative("round", min((payload.round, *(one.round for one in also))))
         case job_facts.CallBegun(worst=worst):
-            return _not_negative("round", payload.round) or _amounts("worst", worst)
+            return _not_negative("round", payload.round) or _amounts_problem("worst", worst)
         case job_facts.CallEnded(spent=spent):
-            return _amounts("spent", spent)
+            return _amounts_problem("spent", spent)
         case _:
             return _not_negative("round", getattr(payload, "round", 0))
 
 
-def _amounts(name: str, amounts: msgspec.Struct) -> str:
+def _amounts_problem(name: str, amounts: msgspec.Struct) -> str:
     found = (_not_negative(f"{name}.{field}", getattr(amounts, field)) for field in amounts.__struct_fields__)
     return next(filter(None, found), "")
 
 
-def _task(task: tasks.Task) -> str:
+def _task_problem(task: tasks.Task) -> str:
     work = task.work
     return (
-        _workspace(task.workspace)
+        _workspace_problem(task.workspace)
         or _not_negative("round", task.round)
-        or (_paths("path", (task.path,)) if task.path else "")  # one about a goal, or the whole job, has none
-        or _paths("reads", task.reads)
-        or (_paths("also", work.also) if isinstance(work, tasks.EditWork) else "")
-        or (_paths("test_path", (work.test_path,)) if isinstance(work, tasks.TestWork) else "")
+        or (
+            _paths_problem("path", (task.path,)) if task.path else ""
+        )  # a task for a goal or a job has no path
+        or _paths_problem("reads", task.reads)
+        or (_paths_problem("also", work.also) if isinstance(work, tasks.EditWork) else "")
+        or (_paths_problem("test_path", (work.test_path,)) if isinstance(work, tasks.TestWork) else "")
     )
 
 
-def _paths(name: str, paths: Iterable[str]) -> str:
+def _paths_problem(name: str, paths: Iterable[str]) -> str:
     """Refuse what no git tree can hold. Names that only new files may not have are judged by the fold of the
     workspace: the repository may hold such files already."""
     for path in paths:
@@ -116,7 +118,7 @@ def _not_negative(name: str, value: int) -> str:
     return f"{name} is negative" if value < 0 else ""
 
 
-def _workspace(name: str) -> str:
+def _workspace_problem(name: str) -> str:
     try:
         check_workspace(name)
     except BadInput as error:

@@ -1,7 +1,7 @@
 """A schema registry, through Confluent's client.
 
-Needs the extra `registry`. Everything else in this package does no IO; this is called when a
-codec is made, and once for every schema id that it has not met.
+Needs the extra `registry`. This is the only module of the package that uses the network: when a codec is
+created, and once for each new schema id.
 """
 
 from collections.abc import Iterator
@@ -18,14 +18,14 @@ TIMEOUT_SECONDS = 10
 
 
 class ConfluentRegistry:
-    """A registry that speaks Confluent's API (Confluent's own, Apicurio's ccompat, Karapace)."""
+    """A registry with Confluent's API (Confluent's own, Apicurio's ccompat, Karapace)."""
 
     def __init__(self, client: "SchemaRegistryClient") -> None:
         self._client = client
 
     @classmethod
     def connect(cls, url: str) -> "ConfluentRegistry":
-        """A registry at this URL (user and password may stand in it). Nothing is sent yet.
+        """Create a client for a URL, which may include user and password. Nothing is sent yet.
 
         Raises:
             Unavailable: the extra `registry` is not installed.
@@ -41,7 +41,7 @@ class ConfluentRegistry:
         return cls(SchemaRegistryClient.new_client({"url": url, "timeout": TIMEOUT_SECONDS}))
 
     def register(self, subject: str, schema: str) -> int:
-        """The id of the schema, registered under the subject.
+        """Register a schema under a subject, and return its id.
 
         Raises:
             Unavailable: the registry can't be reached, or refuses (an incompatible schema).
@@ -52,7 +52,7 @@ class ConfluentRegistry:
             return int(self._client.register_schema(subject, Schema(schema, "AVRO")))
 
     def schema(self, schema_id: int) -> str | None:
-        """The schema of this id, None where the registry has none.
+        """Return the schema with this id, or None if the registry has none.
 
         Raises:
             Unavailable: the registry can't be reached.
@@ -70,7 +70,7 @@ class ConfluentRegistry:
 
 @contextmanager
 def _unavailable() -> Iterator[None]:
-    """Turns what the client raises into the one error that callers know."""
+    """Raise the client's errors as `Unavailable`."""
     import httpx2
     from confluent_kafka.schema_registry import SchemaRegistryError
 

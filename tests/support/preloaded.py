@@ -7,7 +7,6 @@ from importlib import import_module
 from codeconvoy.orchestrator.cli import GROUPS
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.workers.llm.providers.certificates import trusted
-from tests.support.golden import examples
 
 LATE = ("aiohttp.web", "anthropic", "genai_prices.data_snapshot", "openai")
 
@@ -15,8 +14,6 @@ gc.disable()
 for name in (*(f"codeconvoy.orchestrator.cli.{group}" for group in GROUPS), *LATE):
     import_module(name)
 trusted()
-_codec = Codec.create()
-for _, _record in examples():
-    _codec.encode(_record)
+Codec.create()
 gc.freeze()  # a fork that looks through all this for garbage would copy it
 gc.enable()

@@ -1,7 +1,6 @@
 """The codec: what goes in comes out, and nothing but `Undecodable` comes of bytes that are not whole."""
 
 import os
-from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
@@ -9,7 +8,7 @@ from hypothesis import strategies as st
 
 from codeconvoy.schemas.dead_letters import DeadLetter
 from codeconvoy.schemas.encoding.codec import FILES, Codec, Record
-from codeconvoy.schemas.errors import Flaw, Undecodable
+from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
@@ -18,11 +17,6 @@ from tests.support.golden import examples
 from tests.support.strategies import records
 
 CODEC = Codec.create()
-with patch("codeconvoy.schemas.encoding.codec.compile_record", return_value=None):
-    PLAIN = Codec.create()
-    """Does everything by way of fastavro."""
-    for _, record in examples():
-        PLAIN.encode(record)
 EXAMPLES = [(type(record), CODEC.encode(record)) for _, record in examples()]
 
 
@@ -55,29 +49,14 @@ def test_letters_come_back(record: DeadLetter) -> None:
     assert CODEC.decode(CODEC.encode(record), DeadLetter) == record
 
 
-@given(st.one_of([records(kind) for kind in FILES]))
-@settings(max_examples=500)
-def test_what_is_written_is_what_fastavro_writes(record: Record) -> None:
-    assert CODEC.encode(record) == PLAIN.encode(record)
-
-
-def _outcome(codec: Codec, value: bytes, kind: type[Record]) -> Record | Flaw:
-    """Nothing but a record of the kind or `Undecodable` may come of any bytes."""
+def _decode(value: bytes, kind: type[Record]) -> None:
+    """Any bytes give either `Undecodable` or a record that can be written again."""
     try:
-        record = codec.decode(value, kind)
+        record = CODEC.decode(value, kind)
     except Undecodable as error:
         assert error.detail
-        return error.flaw
-    assert isinstance(record, kind)
-    return record
-
-
-def _decode(value: bytes, kind: type[Record]) -> None:
-    """See `_outcome`; and it is what fastavro makes of the same bytes."""
-    found = _outcome(CODEC, value, kind)
-    assert repr(found) == repr(_outcome(PLAIN, value, kind))  # NaN is not equal to itself
-    if isinstance(found, kind):
-        assert CODEC.decode(CODEC.encode(found), kind) is not None
+    else:
+        assert isinstance(CODEC.decode(CODEC.encode(record), kind), kind)
 
 
 @given(st.sampled_from(EXAMPLES), st.data())

@@ -13,6 +13,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
@@ -48,9 +49,7 @@ async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
     while not stop.is_set():
         with suppress(RedisError, OSError):  # while Redis is unavailable, nobody can look either
             await fleet.redis.set(_key(fleet, role), presence, ex=KEEP_SECONDS)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(ANNOUNCE_SECONDS):
-                await stop.wait()
+        await sleep_unless(stop, ANNOUNCE_SECONDS)
 
 
 async def running_workers(fleet: Fleet, roles: Iterable[str]) -> Mapping[str, Presence]:

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.local.daemons import free_ports
 from codeconvoy.orchestrator.processes.probe import Probe, probe
+from codeconvoy.workers.backoff import pause_after, sleep_unless
 
 PROBE_EVERY_SECONDS = 1.0
 PROBE_STARTING_EVERY_SECONDS = 0.1
@@ -200,11 +201,8 @@ class Supervisor:
 
     async def _pause(self, child: Child) -> None:
         """Wait before a restart, twice as long each time; a drain ends the wait."""
-        patience = self._patience
-        seconds = min(patience.shortest * 2 ** min(child.ends_in_a_row - 1, 10), patience.longest)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await child.draining.wait()
+        pauses = self._patience.shortest, self._patience.longest
+        await sleep_unless(child.draining, pause_after(child.ends_in_a_row, pauses))
 
     async def _drain(
         self, children: Sequence[Child], keepers: Mapping[str, asyncio.Task[None]], hurry: asyncio.Event

@@ -9,7 +9,6 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
@@ -29,6 +28,7 @@ from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.backoff import pause_after, sleep_unless
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.crash_counts import RedisAttempts
@@ -272,17 +272,15 @@ async def _restarting(
     stop: asyncio.Event,
 ) -> None:
     """Run an engine, and restart it when it lost its place: fenced, or its state or broker gone."""
-    shortest, longest = RESTART_SECONDS
-    pause = shortest
+    failures = 0
     while not stop.is_set():
         began = time.monotonic()
         try:
             await make().run(stop)
             return
         except (BusError, Unavailable, RedisError, OSError) as error:
+            failures = 1 if time.monotonic() - began > max(RESTART_SECONDS) else failures + 1
+            pause = pause_after(failures, RESTART_SECONDS)
             logger.warning("restarting %s in %.1f s: %s", name, pause, error)
             health.interrupted(redact(str(error) or type(error).__name__))
-        pause = shortest if time.monotonic() - began > longest else min(2 * pause, longest)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(pause):
-                await stop.wait()
+        await sleep_unless(stop, pause)

@@ -9,12 +9,12 @@ import gc
 import logging
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from codeconvoy.orchestrator.fleet.logs import COMPONENT
 from codeconvoy.orchestrator.processes.components import Component, Engine
 from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.workers.backoff import pause_after, sleep_unless
 from codeconvoy.workers.redact import Redact
 
 RESTART_SECONDS = (0.5, 30.0)
@@ -98,8 +98,7 @@ class Host:
         """Run a component, and restart it whenever it fails, until it is draining."""
         name = one.component.name
         COMPONENT.set(name)
-        shortest, longest = self._restart_seconds
-        pause = shortest
+        failures = 0
         while not one.draining.is_set():
             began = time.monotonic()
             try:
@@ -108,18 +107,15 @@ class Host:
                 others = (other for other in self._hosted if other is not one)
                 if one.draining.is_set() or not any(other.is_running for other in others):
                     raise
-                if time.monotonic() - began >= HOLDS_SECONDS:
-                    pause = shortest
+                failures = 1 if time.monotonic() - began >= HOLDS_SECONDS else failures + 1
+                pause = pause_after(failures, self._restart_seconds)
                 reason = self._redact(_reason(error))
                 for health in one.component.healths.values():
                     health.failure = f"failed: {reason}"
                 # An error that is raised on purpose names its cause; of any other the stack is needed.
                 stack = None if isinstance(error, ConvoyError) else error
                 logger.error("%s failed, restarting in %.1f s: %s", name, pause, reason, exc_info=stack)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(pause):
-                        await one.draining.wait()
-                pause = min(2 * pause, longest)
+                await sleep_unless(one.draining, pause)
 
     async def _run_once(self, one: _Hosted) -> None:
         """Run a component from its start to its end."""

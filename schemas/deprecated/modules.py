@@ -41,7 +41,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.llm.budget": ("workers.llm.safeguards.budget",),
     "workers.llm.budget_log": ("workers.llm.safeguards.budget_log",),
     "workers.llm.budget_state": ("workers.llm.safeguards.budget_state",),
-    "workers.llm.certificates": ("workers.llm.providers.certificates",),
+    "workers.llm.certificates": ("workers.llm.providers.transport",),
     "workers.llm.chain": ("workers.llm.safeguards.chain",),
     "workers.llm.concurrency": ("workers.llm.safeguards.concurrency",),
     "workers.llm.context_window": ("workers.llm.providers.context_window",),

@@ -6,7 +6,7 @@ from importlib import import_module
 
 from codeconvoy.orchestrator.cli import GROUPS
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.workers.llm.providers.certificates import trusted
+from codeconvoy.workers.llm.providers.transport import trusted
 
 LATE = ("aiohttp.web", "anthropic", "genai_prices.data_snapshot", "openai")
 

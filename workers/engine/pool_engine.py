@@ -20,6 +20,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 
 from codeconvoy.schemas.errors import Refused, TooLarge, Unavailable, Undecodable
+from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.bus.limits import check_limits
 from codeconvoy.workers.bus.protocol import Committed, Consumer, Outgoing, Producer, Record, TopicPartition
 from codeconvoy.workers.bus.tracing import carried, context_in
@@ -317,7 +318,7 @@ class PoolEngine:
             self._lanes.give_back(lane)
             return
         limits = self._limits
-        delay = min(limits.retry_seconds * 2**job.retries, limits.retry_limit_seconds)
+        delay = pause_after(job.retries + 1, (limits.retry_seconds, limits.retry_limit_seconds))
         if isinstance(why, Unavailable) and why.retry_within is not None:
             delay = min(delay, why.retry_within)
         job.retries += 1

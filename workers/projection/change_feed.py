@@ -15,6 +15,8 @@ import msgspec
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
+from codeconvoy.workers.backoff import pause_after
+
 MAX_FIELDS = 256
 """Of one message."""
 RETRY_SECONDS = (0.1, 5.0)
@@ -75,8 +77,7 @@ class ChangeFeed:
 
     async def listen(self, waiters: ChangeWaiters) -> None:
         """Notify those who wait, for ever; after every gap all of them."""
-        shortest, longest = RETRY_SECONDS
-        pause = shortest
+        failures = 0
         while True:
             try:
                 async with self._redis.pubsub() as channel:
@@ -85,11 +86,12 @@ class ChangeFeed:
                         message = await channel.get_message(timeout=None)
                         if message is not None:
                             _pass_on(message, waiters)
-                            pause = shortest
+                            failures = 0
             except (RedisError, OSError) as error:
+                failures += 1
+                pause = pause_after(failures, RETRY_SECONDS)
                 logger.warning("lost the change feed, reconnecting in %.1f s: %s", pause, error)
                 await asyncio.sleep(pause)
-                pause = min(2 * pause, longest)
 
 
 def _pass_on(message: Mapping[str, Any], waiters: ChangeWaiters) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.bus.protocol import Reader, TopicPartition
 from codeconvoy.workers.store.partition_state import LIVE, StateStore
 
@@ -43,20 +44,19 @@ class StoredFields:
         Raises:
             Unavailable: it does not get so far in time, or Redis can't be reached.
         """
-        clock = asyncio.get_running_loop().time
-        deadline, (pause, longest) = clock() + self.seconds, PAUSES
-        while True:
+        is_live = False
+
+        async def load() -> Fields | None:
+            nonlocal is_live
             loaded = await self.store.load(partition, (LIVE, *names))
             is_live, fields = loaded.fields[0] is not None, loaded.fields[1:]
-            if is_live and is_enough(loaded.offset, fields):
-                return fields
-            if clock() >= deadline:
-                state = f"has not reached {wanted}" if is_live else "is being rebuilt"
-                reason = f"it {state} after {self.seconds:.0f} s"
-                remedy = "See `convoy doctor`. After an upgrade, restart the whole fleet"
-                raise Unavailable("projection", reason, remedy)
-            await asyncio.sleep(pause)
-            pause = min(1.5 * pause, longest)
+            return fields if is_live and is_enough(loaded.offset, fields) else None
+
+        if (fields := await poll(load, PAUSES, self.seconds)) is not None:
+            return fields
+        state = f"has not reached {wanted}" if is_live else "is being rebuilt"
+        remedy = "See `convoy doctor`. After an upgrade, restart the whole fleet"
+        raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
 
 class LogEnds:

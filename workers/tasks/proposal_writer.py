@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -12,6 +11,7 @@ from codeconvoy.schemas.errors import TooLarge
 from codeconvoy.schemas.job_facts import JobFact, TaskDelayed
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.bus.protocol import Outgoing, Producer
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.projection.change_feed import ChangeWaiters
@@ -19,8 +19,7 @@ from codeconvoy.workers.projection.draft_parts import split_draft
 from codeconvoy.workers.projection.protocol import Workspaces
 from codeconvoy.workers.projection.workspace_fields import round_field
 
-_FIRST_LOOK, _LAST_LOOK = 0.1, 1.0
-"""Seconds between two looks for an answer, at first and at last."""
+_PAUSES = (0.1, 1.0)
 
 T = TypeVar("T")
 
@@ -133,20 +132,5 @@ class ProposalWriter:
 async def wait_for(
     look: Callable[[], Awaitable[T | None]], seconds: float, changed: asyncio.Event | None = None
 ) -> T | None:
-    """Look until there is something; None if there is nothing in time.
-
-    Args:
-        look: called whenever `changed` is set, and also without it, but less and less often.
-        seconds: how long to wait.
-        changed: set by others if it is time for a look.
-    """
-    changed, loop = changed or asyncio.Event(), asyncio.get_running_loop()
-    until, pause = loop.time() + seconds, _FIRST_LOOK
-    while True:
-        changed.clear()
-        if (found := await look()) is not None or loop.time() >= until:
-            return found
-        with suppress(TimeoutError):
-            async with asyncio.timeout(pause):
-                await changed.wait()
-        pause = min(2 * pause, _LAST_LOOK)
+    """Poll `look`, at once if `changed` is set. Return None if it finds nothing in time."""
+    return await poll(look, _PAUSES, seconds, changed)

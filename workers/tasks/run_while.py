@@ -3,10 +3,12 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
 from typing import Any, TypeVar
 
+from tenacity import AsyncRetrying, retry_if_exception_type, wait_exponential
+
 from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.workers.backoff import sleep_unless
 
 LOOK_SECONDS = 1.0
 """Between two looks, unless a hint comes sooner."""
@@ -38,9 +40,7 @@ async def run_while(
     running.add_done_callback(lambda _: hint.set())
     try:
         while (left := deadline - clock()) > 0:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(left, LOOK_SECONDS)):
-                    await hint.wait()
+            await sleep_unless(hint, min(left, LOOK_SECONDS))
             hint.clear()
             if running.done():
                 return running.result()
@@ -64,21 +64,18 @@ async def _look(is_wanted: Callable[[], Awaitable[bool]]) -> bool:
 async def retry_while_unavailable(
     work: Callable[[], Awaitable[T]], pauses: tuple[float, float], what: str
 ) -> T:
-    """Do something again and again while a service is unavailable. Its deadline is the caller's.
+    """Retry work while a service is unavailable, and log it as `what`. The caller sets the deadline."""
 
-    Args:
-        work: what is to be done.
-        pauses: the first and the longest one.
-        what: names the work in warnings.
-    """
-    pause, longest = pauses
-    while True:
-        try:
-            return await work()
-        except Unavailable as away:
-            logger.warning("%s again in %.1f s: %s", what, pause, away)
-        await asyncio.sleep(pause)
-        pause = min(2 * pause, longest)
+    async def attempt() -> T:  # tenacity does not await the result of a lambda
+        return await work()
+
+    return await AsyncRetrying(
+        retry=retry_if_exception_type(Unavailable),
+        wait=wait_exponential(*pauses),
+        before_sleep=lambda state: logger.warning(
+            "%s again in %.1f s: %s", what, state.upcoming_sleep, state.outcome and state.outcome.exception()
+        ),
+    )(attempt)
 
 
 async def run_to_end(work: Coroutine[Any, Any, None], seconds: float) -> None:

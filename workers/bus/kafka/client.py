@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 from confluent_kafka import TopicPartition as KafkaPartition
 from confluent_kafka.admin import AdminClient
+from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_exponential
 
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.topics import MAX_LETTER_BYTES, PARTITIONER
@@ -29,7 +30,7 @@ Settings = dict[str, Any]
 
 _LOG = logging.getLogger(__name__)
 
-_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.05, 0.5
+_BACKOFF = wait_exponential(0.05, max=0.5, exp_base=1.5)
 _LEADERS_SECONDS = 1.0
 PATIENCE_SECONDS = 8.0
 """How long a broker may take to answer a command if nothing is known to be wrong with it."""
@@ -205,15 +206,8 @@ def persist(call: Callable[[], T], seconds: float) -> T:
     Raises:
         KafkaException: the last failure.
     """
-    deadline, backoff = time.monotonic() + seconds, _BACKOFF_SECONDS
-    while True:
-        try:
-            return call()
-        except KafkaException as error:
-            if not is_retriable(error.args[0]) or time.monotonic() > deadline:
-                raise
-        time.sleep(backoff)
-        backoff = min(1.5 * backoff, _MAX_BACKOFF_SECONDS)
+    retriable = retry_if_exception(lambda e: isinstance(e, KafkaException) and is_retriable(e.args[0]))
+    return Retrying(retry=retriable, stop=stop_after_delay(seconds), wait=_BACKOFF, reraise=True)(call)
 
 
 def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:

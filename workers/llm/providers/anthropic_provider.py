@@ -11,11 +11,11 @@ from typing import Any
 from typing_extensions import override
 
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Provider, Reply
-from codeconvoy.workers.llm.providers.certificates import trusted
 from codeconvoy.workers.llm.providers.dialect import BLOCKS, STREAM, WHOLE
 from codeconvoy.workers.llm.providers.exchange import Server, server_name, taken
 from codeconvoy.workers.llm.providers.replies import MessagesReader
 from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
+from codeconvoy.workers.llm.providers.transport import trusted
 
 API = "https://api.anthropic.com"
 

@@ -5,7 +5,6 @@ server-sent events, or one document. The SDK does what comes before the reply: c
 Its own reading of streams hides their end ([DONE]), which some servers have instead of a finish reason.
 """
 
-import asyncio
 import json
 import math
 from collections.abc import AsyncIterator, Callable, Collection
@@ -34,9 +33,8 @@ from codeconvoy.workers.llm.providers.http_errors import (
     drain,
     failure_of,
     said_failure,
-    shape_of,
-    timeout_of,
 )
+from codeconvoy.workers.llm.providers.transport import request_id_in, request_to, timeout_of
 from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens
 
 Document = dict[str, Any]
@@ -47,7 +45,6 @@ UNNAMED = 2
 _CHARS_PER_TOKEN = 3
 _NOT_THE_REQUEST = (Failure.KEY, Failure.QUOTA, Failure.RATE_LIMITED)
 _EVENT_FIELDS = (b"", b"id", b"retry")
-_REQUEST_IDS = ("x-request-id", "request-id")
 
 
 class End(Enum):
@@ -130,20 +127,18 @@ class Server:
             CallFailed: there is no reply, or not a whole one. `refused` holds the features that the server
                 does not take.
         """
-        timeout = timeout_of(stream=STREAM in used, idle_seconds=self.idle_seconds)
+        timeout = timeout_of(self.idle_seconds if STREAM in used else None)
         try:
-            async with asyncio.timeout(request.deadline_seconds):
-                async with create(**sent, timeout=timeout) as response:
-                    with shape_of(self.name):
-                        end = await self._read(request, response.http_response, reader)
-                        return self._reply(request, reader, end, response.headers)
-        except TimeoutError as error:
-            reason = f"{self.name}: no reply within {request.deadline_seconds:.0f} s"
-            raise CallFailed(Failure.TIMEOUT, reason) from error
+            async with (
+                request_to(self.name, request.deadline_seconds),
+                create(**sent, timeout=timeout) as response,
+            ):
+                end = await self._read(request, response.http_response, reader)
+                return self._reply(request, reader, end, response.headers)
         except CallFailed as failed:
             note_refusals(failed, used)
             raise
-        except (self.sdk.APIError, httpx2.HTTPError, ValueError) as error:
+        except (self.sdk.APIError, ValueError) as error:
             met = failure_of(self.name, self.sdk, error, self.key)
             note_refusals(met, used)
             raise met from error
@@ -181,8 +176,7 @@ class Server:
         partial = reader.partial
         stop = stop_for(reader.finish, partial.finish_reason, self.name) if partial.finish_reason else None
         self._names_reasons |= stop is not None and end is not End.WHOLE
-        request_id = next((headers[name] for name in _REQUEST_IDS if name in headers), "")
-        reply = partial.as_reply(self.provider, request, stop or Stop.FINISHED, request_id)
+        reply = partial.as_reply(self.provider, request, stop or Stop.FINISHED, request_id_in(headers))
         if stop is None:
             reply = self._without_reason(request, reply, end)
         if partial.is_refusal or partial.calls_tools:

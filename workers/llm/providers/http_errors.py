@@ -9,8 +9,8 @@ import asyncio
 import email.utils
 import re
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
 from types import ModuleType
 from typing import cast
 
@@ -20,7 +20,6 @@ from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.provider import FINAL, CallFailed, Failure
 from codeconvoy.workers.llm.providers.dialect import explained
 
-CONNECT_SECONDS = 10.0
 DRAIN_SECONDS = 0.1
 MAX_CAUSES = 10
 NEVER_SENT = frozenset(("ConnectError", "ConnectTimeout", "ProxyError"))
@@ -85,26 +84,13 @@ _ONE_AT_ONCE = re.compile(
 _AT_ONCE = re.compile(r"\bconcurren|\bparallel requests|\bsimultaneous", re.IGNORECASE)
 
 
-def timeout_of(*, stream: bool, idle_seconds: float) -> httpx2.Timeout:
-    """The limits of a connection; the call's own deadline is over all of them."""
-    return httpx2.Timeout(None, connect=CONNECT_SECONDS, read=idle_seconds if stream else None)
-
-
 def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> CallFailed:
-    """What an error of an SDK, or of the HTTP client below it, means.
-
-    Args:
-        provider: named in the reason.
-        sdk: the module whose errors these are.
-        error: what was raised.
-        key: the secret that was sent: it is struck out of what the server said.
-    """
+    """Classify an error that an SDK has raised. `key` is removed from the server's message."""
     if isinstance(error, sdk.APIStatusError):
         response = error.response
         return status_failure(provider, error.status_code, response.headers, error.body, key)
-    if isinstance(error, sdk.APIConnectionError | httpx2.HTTPError):
-        is_timeout = isinstance(error, sdk.APITimeoutError | httpx2.TimeoutException)
-        return connection_failure(provider, error, is_timeout=is_timeout)
+    if isinstance(error, sdk.APIConnectionError):
+        return connection_failure(provider, error, is_timeout=isinstance(error, sdk.APITimeoutError))
     reason = f"{provider}: the reply is not the JSON of its API. Check base_url"
     return CallFailed(Failure.GARBLED, reason)
 
@@ -135,15 +121,7 @@ def _cause(error: BaseException) -> str:
 def status_failure(
     provider: str, status: int, headers: Mapping[str, str], body: object, key: str
 ) -> CallFailed:
-    """The failure that an error status stands for.
-
-    Args:
-        provider: named in the reason.
-        status: the HTTP status.
-        headers: of the response, by lower-case name.
-        body: the `error` object of the reply, as the SDK decoded it.
-        key: the secret that was sent: it is struck out of what the server said.
-    """
+    """Classify a response with an error status. `key` is removed from the server's message."""
     if status < 400:
         return said_failure(provider, body, key)
     code, message = _said(body)
@@ -228,16 +206,6 @@ async def drain(response: httpx2.Response) -> None:
         async with asyncio.timeout(DRAIN_SECONDS):
             async for _ in cast(AsyncIterator[bytes], response.stream):
                 pass
-
-
-@contextmanager
-def shape_of(provider: str) -> Iterator[None]:
-    """Reads a reply. The SDKs do not check shapes, so a wrong one shows while it is read."""
-    try:
-        yield
-    except (AttributeError, TypeError, LookupError, RecursionError) as error:
-        reason = f"{provider}: the reply has not the API's shape: {error}"
-        raise CallFailed(Failure.GARBLED, reason[:MAX_CAUSE_CHARS]) from error
 
 
 def _reason(provider: str, failure: Failure, code: str, message: str, key: str) -> str:

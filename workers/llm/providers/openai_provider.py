@@ -11,11 +11,11 @@ from typing import Any, Literal
 from typing_extensions import override
 
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Message, Provider, Reply
-from codeconvoy.workers.llm.providers.certificates import trusted
 from codeconvoy.workers.llm.providers.dialect import DEVELOPER, LIMITS, STREAM, SYSTEM, WHOLE
 from codeconvoy.workers.llm.providers.exchange import Server, server_name, taken
 from codeconvoy.workers.llm.providers.replies import Completion, Response
 from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
+from codeconvoy.workers.llm.providers.transport import trusted
 
 API = "https://api.openai.com/v1"
 _SCHEMA_NAME = "answer"

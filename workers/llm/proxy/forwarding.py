@@ -3,13 +3,11 @@
 A response whose first event is an error is not passed on, so that the request can be tried again.
 """
 
-import asyncio
 import re
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field, replace
 
 import httpx2
-import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
@@ -23,7 +21,6 @@ from codeconvoy.workers.llm.provider import (
     Stop,
     reply_of,
 )
-from codeconvoy.workers.llm.providers.certificates import trusted
 from codeconvoy.workers.llm.providers.exchange import (
     DONE,
     ReplyReader,
@@ -33,14 +30,16 @@ from codeconvoy.workers.llm.providers.exchange import (
     with_usage,
 )
 from codeconvoy.workers.llm.providers.finish_reasons import stop_for
-from codeconvoy.workers.llm.providers.http_errors import (
-    connection_failure,
-    said_failure,
-    shape_of,
-    status_failure,
-    timeout_of,
-)
+from codeconvoy.workers.llm.providers.http_errors import said_failure, status_failure
 from codeconvoy.workers.llm.providers.servers import ServerAccess
+from codeconvoy.workers.llm.providers.transport import (
+    json_in,
+    malformed,
+    request_id_in,
+    request_to,
+    timeout_of,
+    trusted,
+)
 from codeconvoy.workers.llm.proxy.endpoints import reader_for
 from codeconvoy.workers.llm.proxy.request_body import added_fields, lowered_fields, with_fields
 from codeconvoy.workers.redact import MARK, Redactor, spellings
@@ -58,7 +57,6 @@ _OF_CONNECTION = frozenset(
 _KEYS = frozenset(("authorization", "x-api-key", "api-key", "x-goog-api-key"))
 _PAUSED = "pause_turn"
 """The finish reason of Anthropic's API if the agent shall send the reply back, for the server to go on."""
-_REQUEST_IDS = ("x-request-id", "request-id")
 _USAGE = re.compile(rb'data: ?\{[^\n]*"choices": ?\[\][^\n]*\n(?:\r?\n)?')
 """The event of a chat stream that has no answer, only the usage."""
 
@@ -108,15 +106,8 @@ class ForwardingProvider(Provider):
         assert sent is not None, "it is another program's request"
         if sent.receiver.is_gone():
             raise Unavailable("agent", "it has closed its connection", "Nothing needs to be done")
-        try:
-            async with asyncio.timeout(request.deadline_seconds):
-                return await self._forward(request, sent)
-        except TimeoutError as error:
-            reason = f"{self._server}: no whole reply within {request.deadline_seconds:.0f} s"
-            raise CallFailed(Failure.TIMEOUT, reason) from error
-        except httpx2.HTTPError as error:
-            is_timeout = isinstance(error, httpx2.TimeoutException)
-            raise connection_failure(self._server, error, is_timeout=is_timeout) from error
+        async with request_to(self._server, request.deadline_seconds):
+            return await self._forward(request, sent)
 
     async def _forward(self, request: Call, sent: Forwarded) -> Reply:
         added = added_fields(request, sent)
@@ -126,7 +117,7 @@ class ForwardingProvider(Provider):
             self._access.url + sent.target,
             headers={**without(sent.headers, _OF_CONNECTION | _KEYS), **self._access.headers},
             content=with_fields(sent.body, added | lowered_fields(request, sent)) or None,
-            timeout=timeout_of(stream=True, idle_seconds=idle),
+            timeout=timeout_of(idle),
         ) as response:
             if not response.is_success:
                 failed = await self._refused(response)
@@ -134,8 +125,7 @@ class ForwardingProvider(Provider):
                 raise failed
             received = _Response(request, reader_for(self.name, sent))
             try:
-                with shape_of(self._server):
-                    await self._receive(response, sent, received)
+                await self._receive(response, sent, received)
             except httpx2.TransportError:
                 # After an error event it does not matter how the connection ends.
                 if received.failed is None:
@@ -156,8 +146,7 @@ class ForwardingProvider(Provider):
         except (ValueError, AttributeError, TypeError, LookupError) as error:
             if not received.body:
                 raise
-            reason = f"{self._server}: the reply has not the API's shape: {error}"
-            received.failed = CallFailed(Failure.GARBLED, reason)
+            received.failed = malformed(self._server, error)
         async for _ in parts:
             pass
 
@@ -210,7 +199,7 @@ class ForwardingProvider(Provider):
         await passed(content)
 
     def _reply(self, request: Call, response: httpx2.Response, received: _Response) -> Reply:
-        request_id = next((response.headers[name] for name in _REQUEST_IDS if name in response.headers), "")
+        request_id = request_id_in(response.headers)
         body, reader = b"".join(received.body), received.reader
         if reader is None:
             return replace(reply_of(self.name, request, "", Stop.FINISHED, None, request_id), body=body)
@@ -239,10 +228,7 @@ class ForwardingProvider(Provider):
         if response.is_redirect:
             reason = f"{self._server}: it redirects to another address. Correct base_url"
             return CallFailed(Failure.REJECTED, reason, status=502)
-        try:
-            body: object = msgspec.json.decode(content)
-        except ValueError:
-            body = content.decode("utf-8", "replace")
+        body = json_in(response) or content.decode("utf-8", "replace")
         return status_failure(self._server, response.status_code, response.headers, body, self._key)
 
     def _strike(self, text: str, asked: str) -> str:

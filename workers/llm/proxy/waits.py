@@ -1,29 +1,19 @@
 """Retries the requests of one agent while no call can be made, and keeps the cause for its user to see."""
 
-import asyncio
 import time
 from collections.abc import Awaitable, Callable
-
-from tenacity import (
-    AsyncRetrying,
-    RetryCallState,
-    retry_if_exception,
-    stop_after_delay,
-    wait_random_exponential,
-)
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
 from codeconvoy.workers.llm.safeguards.rate_limit import LineTooLong
+from codeconvoy.workers.llm.safeguards.retry import retrying
 
 WAIT_SECONDS = 240.0
 """For which a request waits until a call can be made. After that its agent asks again."""
 SILENT_SECONDS = 30.0
 """After which a silent server is named as the cause of a wait."""
-_PAUSES = wait_random_exponential(multiplier=0.2, max=5.0)
-_SHORT_PAUSES = wait_random_exponential(multiplier=0.05, max=0.5)
-"""For a budget, which is free again as soon as another call ends."""
+_PAUSES = (0.2, 5.0)
 
 Report = Callable[[str], Awaitable[None]]
 
@@ -50,9 +40,7 @@ class Waits:
     async def call(self, provider: Provider, call: Call, receiver: HttpReceiver) -> Reply:
         """Make a call, again and again until one succeeds or the agent has got a part of the reply."""
 
-        def should_retry(error: BaseException) -> bool:
-            if not (isinstance(error, Unavailable) or (isinstance(error, CallFailed) and error.retryable)):
-                return False
+        def should_retry(error: CallFailed | Unavailable) -> bool:
             if receiver.is_gone() and isinstance(error, Unavailable):
                 return False
             # A long line is only the effect of a rate limit: the server's own words explain more.
@@ -60,24 +48,10 @@ class Waits:
                 self._last = error
             return not (receiver.has_begun or receiver.is_gone())
 
-        retrying = AsyncRetrying(
-            sleep=asyncio.sleep,
-            stop=stop_after_delay(self._seconds),
-            wait=self._pause,
-            retry=retry_if_exception(should_retry),
-            reraise=True,
-        )
         self._receivers.add(receiver)
         try:
-            reply: Reply = await retrying(provider.call, call)
+            reply: Reply = await retrying(should_retry, _PAUSES, self._seconds)(provider.call, call)
         finally:
             self._receivers.discard(receiver)
         self._last = None
         return reply
-
-    def _pause(self, state: RetryCallState) -> float:
-        error = state.outcome.exception() if state.outcome else None
-        if isinstance(error, CallFailed) and error.retry_after:
-            return min(error.retry_after, max(0.0, self._seconds - (state.seconds_since_start or 0.0)))
-        is_budget = isinstance(error, Unavailable) and error.service == "budget"
-        return _SHORT_PAUSES(state) if is_budget else _PAUSES(state)

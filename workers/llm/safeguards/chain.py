@@ -16,7 +16,6 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
@@ -27,6 +26,7 @@ from redis.asyncio import Redis
 from typing_extensions import override
 
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import price_of
@@ -230,9 +230,7 @@ class Chain:
                 now = await cells.change(server, partial(_seen, limits))
                 for one in Circuit:
                     self.metrics.breakers.labels(server, str(one)).set(one is now)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(WATCH_SECONDS):
-                    await stop.wait()
+            await sleep_unless(stop, WATCH_SECONDS)
 
     def _replies(self, role: Role) -> ReplyStore:
         """Where the replies to a role are kept."""

@@ -14,6 +14,7 @@ from dataclasses import replace
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
 from codeconvoy.workers.llm.safeguards.shared_state import Cells
 
@@ -136,18 +137,14 @@ class ConcurrentProvider(Provider):
 
     async def _enter(self, call: str, seconds: float) -> float:
         """Wait for a place; the time by the cell's clock."""
-        pause, longest = _PAUSES
-        while True:
-            began = await self._cells.change(
-                self._cell, lambda state, now: enter(state, now, call, self._limit)
-            )
-            if began is not None:
-                return began
-            if seconds < pause:
-                raise NoPlace(self._cell)
-            await asyncio.sleep(pause)
-            seconds -= pause
-            pause = min(2 * pause, longest)
+        began = await poll(
+            lambda: self._cells.change(self._cell, lambda state, now: enter(state, now, call, self._limit)),
+            _PAUSES,
+            seconds - _PAUSES[1],
+        )
+        if began is None:
+            raise NoPlace(self._cell)
+        return began
 
     @asynccontextmanager
     async def _renewed(self, call: str) -> AsyncIterator[None]:

@@ -19,6 +19,7 @@ from redis.asyncio import Redis
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply, fingerprint
@@ -146,27 +147,25 @@ class RecordedProvider(Provider):
 
     async def _kept(self, prompt: str, request: Call) -> Reply | str:
         """The reply, or the name under which this call holds the prompt."""
-        holder = uuid.uuid4().hex
-        clock = asyncio.get_running_loop().time
-        ends = clock() + request.deadline_seconds
-        pause, longest = _LOOKS
-        waited = False
-        while True:
-            if (reply := await self._store.get(prompt)) is not None:
-                self._count("wait" if waited else "hit")
-                return reply
-            if await self._store.hold(prompt, holder):
-                # The holder before may have written its reply since the look.
+        holder, outcome = uuid.uuid4().hex, "hit"
+
+        async def read() -> Reply | str | None:
+            nonlocal outcome
+            reply = await self._store.get(prompt)
+            if reply is None and await self._store.hold(prompt, holder):
+                # The previous holder may have stored its reply in between.
                 if (reply := await self._store.get(prompt)) is None:
                     return holder
                 await self._store.let_go(prompt, holder)
-                continue
-            waited = True
-            if clock() + pause > ends:
-                reason = f"{self.name}: another worker asks the same, and has no reply yet"
-                raise CallFailed(Failure.TIMEOUT, reason)
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, longest)
+            if reply is not None:
+                self._count(outcome)
+            outcome = "wait"
+            return reply
+
+        found: Reply | str | None = await poll(read, _LOOKS, request.deadline_seconds)
+        if found is not None:
+            return found
+        raise CallFailed(Failure.TIMEOUT, f"{self.name}: another worker asks the same, and has no reply yet")
 
     @asynccontextmanager
     async def _held(self, prompt: str, holder: str) -> AsyncIterator[None]:

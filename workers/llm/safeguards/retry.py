@@ -1,12 +1,11 @@
-"""Retries a model call a bounded number of times, within one deadline.
+"""Retries model calls, for model roles and for the proxy.
 
-Only failures that may pass are tried again (a list of them, not of the others), never a cancelled call.
-What the server says in Retry-After is waited for; else the pause grows, with full jitter (M. Brooker,
+A retry waits as long as the server's Retry-After asks. Otherwise pauses grow, with full jitter (M. Brooker,
 Exponential Backoff And Jitter, 2015). The SDKs' own retries are off.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
@@ -15,28 +14,50 @@ from tenacity import (
     RetryCallState,
     retry_if_exception,
     stop_after_attempt,
+    stop_after_delay,
     wait_random_exponential,
 )
 from typing_extensions import override
 
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import Pauses
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
 
 ATTEMPTS = 3
 """HTTP requests of one logical call."""
 LONGEST_PAUSE = 30.0
 """Seconds that a call waits with its slot."""
-_PASSING = frozenset(
-    (
-        Failure.RATE_LIMITED,
-        Failure.OVERLOADED,
-        Failure.SERVER,
-        Failure.TIMEOUT,
-        Failure.CONNECTION,
-        Failure.GARBLED,
-        Failure.INTERRUPTED,
-    )
-)
-_GROWING = wait_random_exponential(multiplier=0.5, max=10.0)
+_PAUSES = (0.5, 10.0)
+_BUDGET_PAUSES = (0.05, 0.5)
+"""Short pauses, because a budget has room again as soon as another call ends."""
+
+
+def retrying(
+    should_retry: Callable[[CallFailed | Unavailable], bool],
+    pauses: Pauses,
+    seconds: float,
+    attempts: int = 0,
+) -> AsyncRetrying:
+    """Return the retry loop of one call. Only transient failures are passed to `should_retry`.
+
+    The loop ends after `attempts` if that is set, and otherwise after `seconds`.
+    """
+
+    def is_retried(error: BaseException) -> bool:
+        if isinstance(error, Unavailable) or (isinstance(error, CallFailed) and error.retryable):
+            return should_retry(error)
+        return False
+
+    def pause(state: RetryCallState) -> float:
+        error = state.outcome.exception() if state.outcome else None
+        asked = error.retry_after if isinstance(error, CallFailed) else None
+        if asked is not None and (asked or attempts):  # unlimited attempts without a pause would spin
+            return min(asked, max(0.0, seconds - (state.seconds_since_start or 0.0)))
+        is_budget = isinstance(error, Unavailable) and error.service == "budget"
+        return wait_random_exponential(*(_BUDGET_PAUSES if is_budget else pauses))(state)
+
+    stop = stop_after_attempt(attempts) if attempts else stop_after_delay(seconds)
+    return AsyncRetrying(asyncio.sleep, stop, pause, retry_if_exception(is_retried), reraise=True)
 
 
 class RetryingProvider(Provider):
@@ -68,19 +89,13 @@ class RetryingProvider(Provider):
         clock = asyncio.get_running_loop().time
         ends = clock() + request.deadline_seconds
 
-        def worth_it(error: BaseException) -> bool:
-            if not isinstance(error, CallFailed) or error.failure not in _PASSING or not error.retryable:
+        def should_retry(error: CallFailed | Unavailable) -> bool:
+            if isinstance(error, Unavailable):  # the task waits instead, and frees its slot
                 return False
             pause = error.retry_after or 0.0
             return pause <= LONGEST_PAUSE and clock() + pause < ends
 
-        async for attempt in AsyncRetrying(
-            sleep=asyncio.sleep,
-            stop=stop_after_attempt(self._attempts),
-            wait=_pause,
-            retry=retry_if_exception(worth_it),
-            reraise=True,
-        ):
+        async for attempt in retrying(should_retry, _PAUSES, request.deadline_seconds, self._attempts):
             with attempt:
                 left = ends - clock()
                 try:
@@ -102,10 +117,3 @@ def counted(reasons: Sequence[str]) -> str:
     last = reasons[-1]
     times = sum(1 for _ in takewhile(last.__eq__, reversed(reasons)))
     return f"{last}, {times} times" if times > 1 else last
-
-
-def _pause(state: RetryCallState) -> float:
-    """Seconds until the next attempt."""
-    error = state.outcome.exception() if state.outcome else None
-    asked = error.retry_after if isinstance(error, CallFailed) else None
-    return _GROWING(state) if asked is None else asked

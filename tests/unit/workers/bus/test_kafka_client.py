@@ -82,7 +82,8 @@ def test_a_new_topic_may_take_a_while_until_it_is_led(code: int, monkeypatch: py
         reader = KafkaBus(GIVEN).reader()
         reader._ends.close()
         reader._ends = Mock(get_watermark_offsets=look)
-        monkeypatch.setattr(kafka_client, "time", Mock(sleep=sleep, monotonic=lambda: now))
+        for module in (kafka_client.__name__, "tenacity", "tenacity.nap"):
+            monkeypatch.setattr(f"{module}.time", Mock(sleep=sleep, monotonic=lambda: now))
         assert await reader.watermarks(TopicPartition("t", 0)) == (0, 7)
         await reader.close()
 

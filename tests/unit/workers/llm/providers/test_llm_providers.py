@@ -18,7 +18,7 @@ from codeconvoy.workers.llm.provider import (
     fingerprint,
     reply_of,
 )
-from codeconvoy.workers.llm.providers import http_errors
+from codeconvoy.workers.llm.providers import transport
 from codeconvoy.workers.llm.providers.http_errors import retry_after
 from tests.support.llm_server import (
     CUT,
@@ -312,7 +312,7 @@ def test_each_way_to_say_retry_after(headers: dict[str, str], seconds: float | N
 
 @streamed
 def test_a_request_whose_connection_is_never_accepted_was_not_sent(make, monkeypatch):
-    monkeypatch.setattr(http_errors, "CONNECT_SECONDS", 0.1)
+    monkeypatch.setattr(transport, "CONNECT_SECONDS", 0.1)
     # With a full backlog the kernel drops further connections, as a firewall does.
     with (
         socket.create_server(("127.0.0.1", 0), backlog=0) as server,

@@ -1,0 +1,45 @@
+"""Exponential backoff, by tenacity, for polling and for restarts."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
+
+from tenacity import AsyncRetrying, RetryCallState, Retrying, retry_if_result, wait_exponential
+
+T = TypeVar("T")
+Pauses = tuple[float, float]
+"""The first and the longest pause, in seconds."""
+
+
+def pause_after(failures: int, pauses: Pauses) -> float:
+    """Return the seconds to wait after consecutive failures, for a caller that schedules its own retry."""
+    state = RetryCallState(Retrying(), None, (), {})
+    state.attempt_number = failures
+    return wait_exponential(*pauses)(state)
+
+
+async def sleep_unless(event: asyncio.Event, seconds: float) -> None:
+    """Sleep, but return as soon as the event is set."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
+
+
+async def poll(
+    read: Callable[[], Awaitable[T | None]], pauses: Pauses, seconds: float, wake: asyncio.Event | None = None
+) -> T | None:
+    """Call `read` until it returns a value, or return None after `seconds`. Setting `wake` ends a pause."""
+    wake, clock = wake or asyncio.Event(), asyncio.get_running_loop().time
+    deadline = clock() + seconds
+
+    async def attempt() -> T | None:
+        wake.clear()
+        return await read()
+
+    return await AsyncRetrying(
+        retry=retry_if_result(lambda found: found is None and clock() < deadline),
+        wait=wait_exponential(*pauses),
+        sleep=partial(sleep_unless, wake),
+    )(attempt)

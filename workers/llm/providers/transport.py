@@ -1,0 +1,65 @@
+"""The HTTP transport of every request to a model server: of the SDKs, the proxy and the startup check."""
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import cache
+
+import httpx2
+import msgspec
+
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.workers.llm.provider import CallFailed, Failure
+from codeconvoy.workers.llm.providers.http_errors import connection_failure
+
+CONNECT_SECONDS = 10.0
+
+
+@cache
+def trusted() -> ssl.SSLContext:
+    """Return httpx's default TLS context. Loading it takes 0.1 s, so all clients of a process share it."""
+    return httpx2.create_ssl_context()
+
+
+def timeout_of(idle_seconds: float | None) -> httpx2.Timeout:
+    """Return the timeouts of a connection that may be silent for `idle_seconds`."""
+    return httpx2.Timeout(None, connect=CONNECT_SECONDS, read=idle_seconds)
+
+
+@asynccontextmanager
+async def request_to(server: str, seconds: float) -> AsyncIterator[None]:
+    """Enclose one request and the reading of its reply.
+
+    Raises:
+        CallFailed: the time is over, the connection failed, or the reply is malformed.
+    """
+    try:
+        async with asyncio.timeout(seconds):
+            yield
+    except TimeoutError as error:
+        raise CallFailed(Failure.TIMEOUT, f"{server}: no reply within {seconds:.0f} s") from error
+    except (httpx2.HTTPError, httpx2.InvalidURL) as error:
+        is_timeout = isinstance(error, httpx2.TimeoutException)
+        raise connection_failure(server, error, is_timeout=is_timeout) from error
+    except (AttributeError, TypeError, LookupError, RecursionError) as error:
+        raise malformed(server, error) from error
+
+
+def malformed(server: str, error: Exception) -> CallFailed:
+    """Return the failure for an error while a reply was read. Nothing validates replies before that."""
+    reason = f"{server}: the reply has not the API's shape: {error}"
+    return CallFailed(Failure.GARBLED, reason[:MAX_CAUSE_CHARS])
+
+
+def json_in(response: httpx2.Response) -> object:
+    """Return the decoded body of an error response, or None if it is not JSON."""
+    try:
+        return msgspec.json.decode(response.content)
+    except ValueError:
+        return None
+
+
+def request_id_in(headers: httpx2.Headers) -> str:
+    """Return the server's id of a request, or an empty string."""
+    return str(headers.get("x-request-id") or headers.get("request-id", ""))

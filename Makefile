@@ -44,7 +44,7 @@ agents: programs $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini
 soak: programs $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3)
 	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS))
 
-bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its limit (FIGURES="W1a W2" for some)
+bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its baseline (FIGURES="start landing" for some)
 	@mkdir -p build
 	$(BIN)/python -m tests.bench $(FIGURES) --lines build/bench.jsonl
 

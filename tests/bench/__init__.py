@@ -1,1 +1,1 @@
-"""Reads a Kafka and a Redis, writes a table: figures of the fleet, each beside its limit (`make bench`)."""
+"""The benchmarks of `make bench`. docs/performance.md has their results."""

@@ -1,10 +1,9 @@
-"""Measures figures and prints them as a table or JSON lines: what `make bench` calls.
+"""Runs benchmarks, and prints their figures as a table or as JSON lines. `make bench` calls this.
 
-    python -m tests.bench [NAME…] [--scale 0.1] [-o json] [--lines FILE]
+    python -m tests.bench [NAME…] [--scale 0.1] [-o json] [--lines FILE] [--against CONVOY]
 
-Measures all figures, or those that are named (W1a, W2, …), on a Kafka and a Redis of its own, or on
-those of CONVOY_TEST_KAFKA and CONVOY_TEST_REDIS. Progress goes to stderr. Speed is never a failure: the
-exit status is 1 only where something was wrong, such as a lost output, or a process that ended.
+A benchmark gets a new Kafka and Redis, or those of CONVOY_TEST_KAFKA and CONVOY_TEST_REDIS. Progress goes to
+stderr. Speed is never a failure: the exit status is 1 only if a result was wrong, such as a lost output.
 """
 
 import argparse
@@ -23,44 +22,31 @@ from codeconvoy.orchestrator.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
     coding_agents,
-    fleet_start,
+    failover,
     landing,
     merge_driver,
-    model_chain,
-    moved_files,
-    w1_fleet,
-    w1_pipeline,
-    w2_latency,
-    w3_projection,
-    w4_growth,
-    worker_times,
+    overhead,
+    pipeline,
+    projection,
 )
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
 from tests.bench.ground import Ground
-from tests.support.services import kafka_for_tests, redis_for_tests
 
 Measure = Callable[[Ground], Iterator[Figure]]
 
 ALL: Mapping[str, Measure] = {
-    "W1a": w1_pipeline.measure,
-    "W1b": w1_fleet.measure,
-    "W2": w2_latency.measure,
-    "W3": w3_projection.measure,
-    "W4": w4_growth.measure,
-    "W6": landing.measure,
-    "start": worker_times.measure_start,
-    "up": fleet_start.measure,
-    "kill": worker_times.measure_kill,
-    "chain": model_chain.measure,
-    "moved": moved_files.measure,
-    "merge": merge_driver.measure,
     "agents": coding_agents.measure,
+    "start": overhead.measure_start,
+    "standing": overhead.measure_standing,
+    "landing": landing.measure,
+    "pipeline": pipeline.measure,
+    "projection": projection.measure,
+    "failover": failover.measure,
+    "merge": merge_driver.measure,
 }
-"""In the order in which they are measured."""
+"""The benchmarks, in the order in which they run. The tests run each of them at scale 0."""
 WIDTH = 130
-"""Of the table, where there is no terminal to ask."""
-PARTS: Mapping[str, Measure] = {"W5": w4_growth.measure_rebuild}
-"""What another one measures on its way, and can be measured alone."""
+"""The width of the table if the output is no terminal."""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -75,17 +61,11 @@ def main(arguments: Sequence[str]) -> int:
     figures: list[Figure] = []
     wrong: list[str] = []
     with terminating(), ExitStack() as stack:
-        try:
-            ground = _ground(stack, given.scale, say)
-        except ConvoyError as error:
-            print(error, file=sys.stderr)
-            return 2
         lines = stack.enter_context(given.lines.open("w")) if given.lines else None
-        measures = {**ALL, **PARTS}
         for name in given.names or ALL:
             say(f"{name} begins")
             try:
-                for figure in measures[name](ground):
+                for figure in _measure(name, given, say):
                     figures.append(figure)
                     if lines is not None:
                         print(json_line(figure, setting), file=lines, flush=True)
@@ -104,24 +84,25 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _options(arguments: Sequence[str]) -> argparse.Namespace:
-    known = (*ALL, *PARTS)
-    parser = argparse.ArgumentParser(prog="python -m tests.bench", description="Figures beside their limits")
-    parser.add_argument("names", nargs="*", metavar="NAME", help=f"one of {', '.join(known)}; default: all")
-    parser.add_argument("--scale", type=float, default=1.0, help="of all sizes; below 1 only for trying")
+    parser = argparse.ArgumentParser(prog="python -m tests.bench", description="Run benchmarks.")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"one of {', '.join(ALL)}; default: all")
+    parser.add_argument("--scale", type=float, default=1.0, help="factor for all sizes; 0 is the smallest")
     parser.add_argument("-o", dest="output", choices=("table", "json"), default="table")
     parser.add_argument("--lines", type=Path, metavar="FILE", help="write JSON lines there too")
+    parser.add_argument(
+        "--against", type=Path, metavar="CONVOY", help="another version's command, for `start`"
+    )
     given = parser.parse_args(arguments)
-    unknown = [name for name in given.names if name not in known]
+    unknown = [name for name in given.names if name not in ALL]
     if unknown:
-        parser.error(f"no figure is called {', '.join(unknown)}: there are {', '.join(known)}")
+        parser.error(f"no figure is called {', '.join(unknown)}: there are {', '.join(ALL)}")
     return given
 
 
-def _ground(stack: ExitStack, scale: float, say: Callable[[str], None]) -> Ground:
-    directory = Path(stack.enter_context(TemporaryDirectory(prefix="convoy-bench-")))
-    kafka = stack.enter_context(kafka_for_tests(directory / "kafka"))
-    redis_url = stack.enter_context(redis_for_tests(directory / "redis"))
-    return Ground(kafka, redis_url, directory, scale, say)
+def _measure(name: str, given: argparse.Namespace, say: Callable[[str], None]) -> Iterator[Figure]:
+    against = given.against and given.against.absolute()
+    with TemporaryDirectory(prefix="convoy-bench-") as directory, ExitStack() as services:
+        yield from ALL[name](Ground(Path(directory), given.scale, say, services, against))
 
 
 def _commit() -> str:

@@ -41,7 +41,6 @@ class Hop:
     target: str
     group: str
     next_role: str
-    decode: bool = True
 
 
 def consumer_of(kafka: str, group: str) -> Consumer:
@@ -77,7 +76,7 @@ def pass_on(hop: Hop) -> None:
     )
     stopped: list[int] = []
     signal.signal(signal.SIGTERM, lambda number, _: stopped.append(number))
-    convert = _rewriting(hop.next_role) if hop.decode else _unchanged
+    convert = _rewriting(hop.next_role)
     consumer.subscribe([hop.source])
     while not stopped:
         messages = consumer.consume(BATCH, BATCH_SECONDS)
@@ -96,10 +95,6 @@ def pass_on(hop: Hop) -> None:
 def _check(error: KafkaError | None, message: "Message[bytes, bytes]") -> None:
     if error is not None:
         raise RuntimeError(str(error))
-
-
-def _unchanged(value: bytes) -> bytes:
-    return value
 
 
 def _rewriting(next_role: str) -> Pass:
@@ -128,8 +123,6 @@ class Projecting:
     group: str
     stem: str
     """Of the hashes' names, before the partition."""
-    coalesce: bool
-    """Write a file once a batch, not once a change."""
 
 
 class _Workspace:
@@ -155,18 +148,12 @@ def project(what: Projecting) -> None:
         messages = consumer.consume(BATCH, BATCH_SECONDS)
         if not messages:
             continue
-        hashes: dict[int, dict[Any, Any]] = {}
         with redis.pipeline(transaction=True) as pipeline:
             for message in messages:
                 if message.error() is not None:
                     raise RuntimeError(str(message.error()))
                 key, number = (message.key() or b"").decode(), message.partition() or 0
                 fields = _folded(workspaces.setdefault(key, _Workspace()), message, schema)
-                if what.coalesce:
-                    hashes.setdefault(number, {}).update(fields)
-                else:
-                    pipeline.hset(f"{{{what.stem}:{number}}}", mapping=fields)
-            for number, fields in hashes.items():
                 pipeline.hset(f"{{{what.stem}:{number}}}", mapping=fields)
             for position in consumer.position(consumer.assignment()):
                 if position.offset >= 0:

@@ -1,4 +1,4 @@
-"""Reads measurements, writes a table and JSON lines: what a figure is, and how it is shown."""
+"""A measured figure, and its output as a table or as JSON lines."""
 
 import json
 from collections.abc import Iterable, Sequence
@@ -14,15 +14,15 @@ class Wrong(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One measured value beside its limit: what the same run measured, or computed, as the best there is."""
+    """A measured value, beside a baseline that the same run has measured, or an aim."""
 
     name: str
     value: float
     unit: str
-    limit_name: str = ""
-    limit: float | None = None
+    baseline_name: str = ""
+    baseline: float | None = None
     target: float | None = None
-    """Of value / limit: at least so much, or at most where `at_most`."""
+    """The least ratio of value to baseline that is aimed at; the greatest if `at_most`."""
     at_most: bool = False
     how: str = ""
     """What has to be known to read it: sizes, processes, what the clock includes."""
@@ -31,8 +31,8 @@ class Figure:
 
     @property
     def ratio(self) -> float | None:
-        """The value in units of its limit."""
-        return self.value / self.limit if self.limit else None
+        """The value in units of its baseline."""
+        return self.value / self.baseline if self.baseline else None
 
     @property
     def met(self) -> bool | None:
@@ -60,8 +60,8 @@ def json_line(figure: Figure, setting: Setting) -> str:
             "name": figure.name,
             "value": round(figure.value, 4),
             "unit": figure.unit,
-            "limit_name": figure.limit_name,
-            "limit": None if figure.limit is None else round(figure.limit, 4),
+            "baseline_name": figure.baseline_name,
+            "baseline": None if figure.baseline is None else round(figure.baseline, 4),
             "ratio": None if figure.ratio is None else round(figure.ratio, 4),
             "target": figure.target,
             "at_most": figure.at_most,
@@ -83,7 +83,7 @@ def show(figures: Sequence[Figure], setting: Setting, console: Console) -> None:
     if setting.scale != 1:
         title += f", at {setting.scale:g} of the full size: no figure to quote"
     table = Table(title=title)
-    for name in ("figure", "value", "limit", "", "ratio", "target", "met"):
+    for name in ("figure", "value", "baseline", "", "ratio", "target", "met"):
         table.add_column(name, justify="left" if name in ("figure", "") else "right")
     for figure in figures:
         table.add_row(*_cells(figure))
@@ -92,16 +92,16 @@ def show(figures: Sequence[Figure], setting: Setting, console: Console) -> None:
         if figure.how:
             console.print(f"{figure.name}: {figure.how}", soft_wrap=True, markup=False, highlight=False)
     for figure in figures:
-        if figure.met is False:
-            reason = f"{figure.name} misses its target: {figure.bottleneck or 'not known why'}"
+        if figure.met is False and figure.bottleneck:
+            reason = f"{figure.name} misses its target: {figure.bottleneck}"
             console.print(reason, soft_wrap=True, markup=False, highlight=False)
 
 
 def _cells(figure: Figure) -> Iterable[str]:
     yield figure.name
     yield f"{_number(figure.value)} {figure.unit}"
-    yield "" if figure.limit is None else _number(figure.limit)
-    yield figure.limit_name
+    yield "" if figure.baseline is None else _number(figure.baseline)
+    yield figure.baseline_name
     yield "" if figure.ratio is None else f"{figure.ratio:.3f}"
     yield "" if figure.target is None else f"{'≤' if figure.at_most else '≥'} {figure.target:g}"
     yield "" if figure.met is None else "yes" if figure.met else "[bold]no[/bold]"

@@ -25,6 +25,7 @@ from codeconvoy.workers.engine.pool_engine import PoolEngine
 from tests.bench.ground import Ground, run_until_terminated
 from tests.bench.load import PARTITIONS
 from tests.bench.stub_agents import installed
+from tests.bench.user import CONVOY
 from tests.support import fleets
 from tests.support.services import erase_prefix
 
@@ -61,7 +62,13 @@ def commands(ground: Ground, prefix: str, roles: str) -> Iterator[fleets.Fleet]:
     }
     try:
         with fleets.Fleet(
-            ground.kafka, ground.redis, prefix, directory, roles=roles, environment=environment
+            ground.kafka,
+            ground.redis,
+            prefix,
+            directory,
+            roles=roles,
+            environment=environment,
+            program=fleets.executed(str(CONVOY)),
         ) as fleet:
             yield fleet
     finally:

@@ -6,17 +6,18 @@ processes, so that this one neither slows it down nor is counted with it.
 
 import asyncio
 import contextlib
+import ctypes
 import multiprocessing
 import signal
 import time
 import uuid
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
 import psutil
 from confluent_kafka.admin import AdminClient
@@ -24,23 +25,35 @@ from confluent_kafka.cimpl import NewTopic
 
 from codeconvoy.schemas.topics import Topics
 from tests.bench.load import PARTITIONS
-from tests.support.services import delete_topics, erase_prefix
+from tests.support.services import delete_topics, erase_prefix, kafka_for_tests, redis_for_tests
 
 SPAWN = multiprocessing.get_context("spawn")
 """librdkafka's threads do not survive a fork."""
 _STOP_SECONDS = 30.0
 _TOPIC_SECONDS = 30.0
+_PR_SET_CHILD_SUBREAPER = 36
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Ground:
-    """What every measurement is given."""
+    """The directory, sizes and servers of one benchmark."""
 
-    kafka: str
-    redis: str
     directory: Path
     scale: float
     say: Callable[[str], None]
+    services: ExitStack
+    against: Path | None = None
+    """The command of another version, to compare with."""
+
+    @cached_property
+    def kafka(self) -> str:
+        """The address of a Kafka, which is started on first use."""
+        return self.services.enter_context(kafka_for_tests(self.directory / "kafka"))
+
+    @cached_property
+    def redis(self) -> str:
+        """The URL of a Redis, which is started on first use."""
+        return self.services.enter_context(redis_for_tests(self.directory / "redis"))
 
     def count(self, full: int, least: int = 1) -> int:
         """A number of the full size, at this run's scale."""
@@ -89,33 +102,6 @@ def children(*wanted: tuple[Callable[..., None], Sequence[Any]]) -> Iterator[lis
                 process.join()
 
 
-def in_child(work: Callable[..., Any], *args: object) -> Any:
-    """What the function answers, run in a process of its own. It must end by itself.
-
-    Raises:
-        RuntimeError: the process ended without an answer (its error is on stderr).
-    """
-    near, far = SPAWN.Pipe(duplex=False)
-    process = SPAWN.Process(target=_answer, args=(far, work, args), daemon=True)
-    process.start()
-    far.close()
-    try:
-        return near.recv()
-    except EOFError:
-        raise RuntimeError(f"{work.__name__} failed in its process") from None
-    except BaseException:
-        process.kill()
-        raise
-    finally:
-        process.join(_STOP_SECONDS)
-        process.kill()
-
-
-def _answer(far: Any, work: Callable[..., Any], args: tuple[object, ...]) -> None:
-    far.send(work(*args))
-    far.close()
-
-
 def run_until_terminated(work: Callable[[asyncio.Event], Awaitable[None]]) -> None:
     """In a child: run a coroutine function that ends when the event is set, which SIGTERM does."""
 
@@ -137,19 +123,17 @@ def cpu_seconds(pids: Iterable[int | None]) -> float:
     return total
 
 
-def server_cpu(ground: Ground) -> dict[str, float]:
-    """The CPU time of the broker and of Redis so far; empty where they are not on this machine."""
-    ports = {
-        int(ground.kafka.split(",")[0].rpartition(":")[2]): "broker",
-        urlsplit(ground.redis).port or 6379: "Redis",
-    }
-    found: dict[str, float] = {}
-    with contextlib.suppress(psutil.AccessDenied):
-        for connection in psutil.net_connections("tcp"):
-            name = ports.get(connection.laddr.port) if connection.status == psutil.CONN_LISTEN else None
-            if name is not None and connection.pid is not None:
-                found[name] = cpu_seconds([connection.pid])
-    return dict(sorted(found.items()))
+def descendants_cpu() -> float:
+    """The CPU seconds of all processes that were started from this one, whether they still run or not."""
+    # From now on orphans remain descendants: a fleet on demand outlives its command by a moment.
+    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    own = psutil.Process()
+    total: float = own.cpu_times().children_user + own.cpu_times().children_system
+    for process in own.children(recursive=True):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            times = process.cpu_times()
+            total += times.user + times.system + times.children_user + times.children_system
+    return total
 
 
 def check_alive(processes: Sequence[BaseProcess]) -> None:

@@ -1,4 +1,4 @@
-"""W6: how fast work lands in one workspace, which is one partition and one line of changes.
+"""How fast work lands in one workspace, which is one partition and one line of changes.
 
 Without conflicts each proposal changes a file of its own. With conflicts all proposals of a file are made on
 the same snapshot: the first one lands, each other one is merged by the service role `merge`. All are on the
@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from multiprocessing.process import BaseProcess
 from pathlib import Path
-from statistics import median, quantiles
+from statistics import median
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.encoding.codec import Codec
@@ -49,7 +49,7 @@ PLAIN_AIM, MERGED_AIM, VISIBLE_AIM = 500.0, 50.0, 50.0
 
 
 def measure(ground: Ground) -> Iterator[Figure]:
-    """The figures of W6.
+    """Measure the rates without and with merges, and the latency.
 
     Raises:
         Wrong: a proposal has not landed.
@@ -59,18 +59,18 @@ def measure(ground: Ground) -> Iterator[Figure]:
     records = [_added(codec, number) for number in range(plain)]
     rate, limit = _landed(ground, records, plain, "detector", "projector")
     how = f"{plain:,} proposals of one file each; detector and projector"
-    yield Figure("W6 landing", rate, "changes/s", "aim", PLAIN_AIM, 1.0, how=how, bottleneck=limit)
+    yield Figure("landing", rate, "changes/s", "aim", PLAIN_AIM, 1.0, how=how, bottleneck=limit)
     files = ground.count(MERGED, 100) // SIDE_BY_SIDE
     records = [_added(codec, file) for file in range(files)]
     records += [_edited(codec, file, line) for line in range(SIDE_BY_SIDE) for file in range(files)]
     processes = ("detector", "projector", "merge")
     rate, limit = _landed(ground, records, files * (SIDE_BY_SIDE + 1), *processes)
     how = f"{files} files, {SIDE_BY_SIDE} proposals of each on one snapshot; one process each of {processes}"
-    yield Figure("W6 landing, merged", rate, "changes/s", "aim", MERGED_AIM, 1.0, how=how, bottleneck=limit)
+    yield Figure("landing, merged", rate, "changes/s", "aim", MERGED_AIM, 1.0, how=how, bottleneck=limit)
     visible = sorted(_visible(ground, codec))
     how = f"{len(visible)} answers one after the other, from the agent's answer to a reader of the workspace"
     yield Figure(
-        "W6 answer to visible, p50",
+        "answer to visible, p50",
         1e3 * median(visible),
         "ms",
         "aim",
@@ -80,7 +80,6 @@ def measure(ground: Ground) -> Iterator[Figure]:
         how=how,
         bottleneck="Kafka acknowledges the result, then the proposal; then the projector folds and stores it",
     )
-    yield Figure("W6 answer to visible, p99", 1e3 * quantiles(visible, n=100)[98], "ms")
 
 
 # Proposals --------------------------------------------------------------------------------------
@@ -178,7 +177,7 @@ async def _changes(workspaces: Workspaces) -> int:
 
 def _visible(ground: Ground, codec: Codec) -> list[float]:
     """Seconds from an agent's answer until its change can be read."""
-    answers = ground.count(ANSWERS, 20)
+    answers = ground.count(ANSWERS, 3)
     log = ground.directory / "answers"
     with commands(ground, unique_prefix(), roles_file(4, log=str(log))) as started:
         started.start("detector", "projector", "generator")

@@ -19,6 +19,7 @@ MERGED, OURS, THEIRS = "a.py", "return 10", "return 740"
 
 def measure(ground: Ground) -> Iterator[Figure]:
     """CPU time and not elapsed time: it is the same on a busy machine."""
+    runs = ground.count(RUNS)
     text = "".join(f"def f{number}():\n    return {number}0\n\n\n" for number in range(FUNCTIONS))
     with TemporaryDirectory(prefix="convoy-bench-") as name:
         repo = repository(Path(name) / "repo", {MERGED: text.encode()})
@@ -29,13 +30,13 @@ def measure(ground: Ground) -> Iterator[Figure]:
         git(repo, "config", "merge.convoy.driver", f"{program} merge %O %A %B --path=%P --output %A")
         (repo / ".git" / "info").mkdir()
         taken: dict[str, list[float]] = {"merge=convoy": [], "merge": []}
-        for _ in range(RUNS):  # by turns: both see the same load
+        for _ in range(runs):  # by turns: both see the same load
             for driver, seconds in taken.items():
                 (repo / ".git" / "info" / "attributes").write_text(f"*.py {driver}\n")
                 seconds.append(_merge(repo))
     convoy, own = (median(seconds) for seconds in taken.values())
     lines = text.count("\n")
-    how = f"CPU time of `git merge`, a Python file of {lines} lines that both sides changed; median of {RUNS}"
+    how = f"CPU time of `git merge`, a Python file of {lines} lines that both sides changed; median of {runs}"
     yield Figure("convoy merge", 1_000 * convoy, "ms", "git's own driver", 1_000 * own, how=how)
 
 

@@ -5,6 +5,7 @@ import random
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from multiprocessing.process import BaseProcess
 
 from confluent_kafka import Consumer, TopicPartition
 from redis import Redis
@@ -16,13 +17,13 @@ from codeconvoy.workers.store.partition_state import OFFSET, state_key
 from tests.bench.changes import content_at, path_of, workspace_of
 from tests.bench.figures import Wrong
 from tests.bench.fleet_parts import fleet_on
-from tests.bench.ground import Ground
+from tests.bench.ground import Ground, check_alive, cpu_seconds
 from tests.bench.load import SEED
 
 STILL_SECONDS = 60.0
 """Without a step forward, after which there is none to come."""
 SAMPLE = 100
-PAUSE = 0.005
+PAUSE = 0.02
 
 
 def ends_of(ground: Ground, topics: Topics) -> Mapping[int, int]:
@@ -59,38 +60,31 @@ class Passed:
 
     changes: int
     seconds: float
-
-    @property
-    def rate(self) -> float:
-        """Changes a second."""
-        return self.changes / self.seconds if self.seconds else 0.0
+    cpu: float
 
 
 def wait_projected(
-    ground: Ground, topics: Topics, name: str, ends: Mapping[int, int], check: Callable[[], None]
+    ground: Ground, topics: Topics, name: str, ends: Mapping[int, int], process: BaseProcess
 ) -> Passed:
-    """Wait until a fold stands at these offsets. The clock starts when it is first seen to have moved, and
-    what it had done by then does not count: neither start nor join of the process is in it.
+    """Wait until a fold is at these offsets. Its start and its first batch are not measured.
 
     Raises:
-        RuntimeError: it stands still before that; or `check` raises.
+        RuntimeError: the fold makes no progress, or its process ends.
     """
+    total, deadline = sum(ends.values()), time.monotonic() + STILL_SECONDS
+    first = last = Passed(0, time.monotonic(), 0.0)
     with Redis.from_url(ground.redis) as redis:
         positions = Positions(redis, topics, name)
-        total, start = sum(ends.values()), sum(positions.now().values())
-        moved_at, moved_to, now, step_at = 0.0, start, start, time.monotonic()
-        while now < total:
+        while last.changes < total:
             time.sleep(PAUSE)
-            check()
-            found, before = positions.now(), now
-            now = sum(min(found[number], end) for number, end in ends.items())
-            if now > before:
-                step_at = time.monotonic()
-            if not moved_at and now > start:
-                moved_at, moved_to = time.monotonic(), now
-            if time.monotonic() > step_at + STILL_SECONDS:
-                raise RuntimeError(f"{name} has stood at {now} of {total} for {STILL_SECONDS:.0f} s")
-        return Passed(now - moved_to, time.monotonic() - moved_at if moved_at else 0.0)
+            check_alive([process])
+            if (now := sum(positions.now().values())) > last.changes:
+                first = first if first.changes else last
+                last = Passed(now, time.monotonic(), cpu_seconds([process.pid]))
+                deadline = last.seconds + STILL_SECONDS
+            elif time.monotonic() > deadline:
+                raise RuntimeError(f"{name} has been at {now} of {total} for {STILL_SECONDS:.0f} s")
+    return Passed(last.changes - first.changes, last.seconds - first.seconds, last.cpu - first.cpu)
 
 
 def check_shown(

@@ -1,18 +1,16 @@
-"""W1a: how many tasks a second go through three chained pool engines.
+"""How many tasks a second go through three chained pool engines.
 
 Tasks go generator → reviewer → tester → done. Each stage is one process, on both sides: a pool engine
 as it is wired for real (Kafka bus, offsets in the commit's metadata) around a stub that decodes a Task and
-writes the next role's, or a hand-written loop that does the same with fastavro, a batch at a time. The limit
-of both is a loop by hand that passes the bytes on as they are.
+writes the next role's, or a hand-written loop that does the same with fastavro, a batch at a time.
 """
 
 import asyncio
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
-from multiprocessing.process import BaseProcess
 from statistics import median
 
 import msgspec
@@ -24,14 +22,13 @@ from codeconvoy.workers.bus.protocol import Outgoing, Record
 from tests.bench import baselines, load
 from tests.bench.figures import Figure, Wrong
 from tests.bench.fleet_parts import fleet_on, run_pool
-from tests.bench.ground import Ground, check_alive, children, cpu_seconds, run_until_terminated, server_cpu
+from tests.bench.ground import Ground, check_alive, children, cpu_seconds, run_until_terminated
 
 TASKS = 20_000
 WARM_UP = 2_000
 KEYS = 200
 ROUNDS = 3
 STAGES = ("generator", "reviewer", "tester", "done")
-SIDES = ("engines", "by hand", "bytes by hand")
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +72,7 @@ def run_engine(stage: Stage) -> None:
     run_until_terminated(run)
 
 
-def run_loop(stage: Stage, decode: bool) -> None:
+def run_loop(stage: Stage) -> None:
     """In a child: one stage by hand."""
     topics = stage.topics
     baselines.pass_on(
@@ -85,7 +82,6 @@ def run_loop(stage: Stage, decode: bool) -> None:
             target=topics.tasks(stage.next_role),
             group=topics.group(f"hand.{stage.role}"),
             next_role=stage.next_role,
-            decode=decode,
         )
     )
 
@@ -96,60 +92,28 @@ class Measured:
 
     rate: float
     """Tasks a second."""
-    cpu: Mapping[str, float]
-    """Seconds of CPU a task, of each part."""
+    cpu: float
+    """The CPU seconds of the three stages for each task."""
 
 
 def measure(ground: Ground) -> Iterator[Figure]:
-    """The figures of W1a.
+    """Measure both sides in turns.
 
     Raises:
         Wrong: a task was lost, doubled, or overtook another one of its key.
     """
-    runners: dict[str, Callable[[Stage], None]] = {
-        "engines": run_engine,
-        "by hand": partial(run_loop, decode=True),
-        "bytes by hand": partial(run_loop, decode=False),
-    }
-    found: dict[str, list[Measured]] = {side: [] for side in SIDES}
-    for number in range(ROUNDS):
-        for side in reversed(SIDES):
-            measured = _side(ground, runners[side], "" if side == "bytes by hand" else STAGES[-1])
-            found[side].append(measured)
-            ground.say(f"W1a {side}, round {number + 1}: {measured.rate:,.0f} tasks/s")
-    rates = {side: median(one.rate for one in found[side]) for side in SIDES}
-    how = (
-        f"{ground.count(TASKS):,} tasks, {KEYS} keys, three hops; a process a stage on both sides; "
-        f"median of {ROUNDS}"
-    )
-    cpu = {side: 1e6 * median(sum(one.cpu.values()) for one in found[side]) for side in SIDES}
-    bottleneck = f"CPU: a task takes {cpu['engines']:.0f} µs, by hand {cpu['by hand']:.0f} µs"
-    yield Figure(
-        "W1a pipeline",
-        rates["engines"],
-        "tasks/s",
-        "by hand",
-        rates["by hand"],
-        0.8,
-        how=how,
-        bottleneck=bottleneck,
-    )
-    yield Figure(
-        "W1a pipeline, bytes", rates["engines"], "tasks/s", "bytes passed on by hand", rates["bytes by hand"]
-    )
-    for part in found["engines"][0].cpu:
-        ours, by_hand = (1e6 * median(one.cpu[part] for one in found[side]) for side in SIDES[:2])
-        yield Figure(f"W1a CPU {part}", ours, "µs/task", "by hand", by_hand)
+    rounds = [(_side(ground, run_engine), _side(ground, run_loop)) for _ in range(ground.count(ROUNDS))]
+    sides = list(zip(*rounds, strict=True))
+    how = f"{ground.count(TASKS, KEYS):,} tasks, {KEYS} keys, three stages; median of {len(rounds)}"
+    ours, by_hand = (median(one.rate for one in side) for side in sides)
+    yield Figure("pipeline", ours, "tasks/s", "plain loop", by_hand, how=how)
+    ours, by_hand = (1e6 * median(one.cpu for one in side) for side in sides)
+    yield Figure("pipeline, CPU", ours, "µs/task", "plain loop", by_hand)
 
 
-def by_hand(ground: Ground) -> float:
-    """Tasks a second of the loop by hand."""
-    return _side(ground, partial(run_loop, decode=True), STAGES[-1]).rate
-
-
-def _side(ground: Ground, runner: Callable[[Stage], None], last_role: str) -> Measured:
+def _side(ground: Ground, runner: Callable[[Stage], None]) -> Measured:
     """Start one side, see tasks come through, then take the time of all the others."""
-    count, warm_up = ground.count(TASKS), ground.count(WARM_UP, KEYS)
+    count, warm_up = ground.count(TASKS, KEYS), ground.count(WARM_UP, KEYS)
     codec = Codec.create()
     first = load.tasks(codec, warm_up, KEYS, STAGES[0], mark="warm-up")
     second = load.tasks(codec, count, KEYS, STAGES[0], mark="task")
@@ -162,18 +126,13 @@ def _side(ground: Ground, runner: Callable[[Stage], None], last_role: str) -> Me
             alive = partial(check_alive, processes)
             load.send(ground.kafka, topics.tasks(STAGES[0]), first)
             values = sink.take(warm_up, alive)
-            used = _cpu(ground, processes)
+            used = cpu_seconds(one.pid for one in processes)
             began = load.send(ground.kafka, topics.tasks(STAGES[0]), second)
             values += sink.take(count, alive)
             elapsed = time.monotonic() - began
-            after = _cpu(ground, processes)
-            _check(codec, values, sink.surplus(1.0), last_role or STAGES[0])
-    return Measured(count / elapsed, {part: (after[part] - used[part]) / count for part in used})
-
-
-def _cpu(ground: Ground, stages: Sequence[BaseProcess]) -> Mapping[str, float]:
-    """Seconds of CPU so far."""
-    return {"stages": cpu_seconds([stage.pid for stage in stages]), **server_cpu(ground)}
+            after = cpu_seconds(one.pid for one in processes)
+            _check(codec, values, sink.surplus(1.0), STAGES[-1])
+    return Measured(count / elapsed, (after - used) / count)
 
 
 def _check(codec: Codec, values: Sequence[bytes], surplus: int, role: str) -> None:

@@ -1,5 +1,4 @@
-"""How soon a worker that starts has its first result, and how soon the tasks of a worker that was killed run
-elsewhere.
+"""How soon the tasks of a killed worker run in another one.
 
 Workers are the commands that a user runs, with the product's own settings; the model is a stub. Besides
 them only the projector runs, which they read files from.
@@ -9,22 +8,20 @@ import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import median
 
 from confluent_kafka.admin import AdminClient
 
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.proposals import ProposalRecord, Proposed, WorkspaceOpened
+from codeconvoy.schemas.proposals import ProposalRecord, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics
-from tests.bench import load, w1_pipeline
-from tests.bench.figures import Figure, Wrong
+from tests.bench import load
+from tests.bench.figures import Figure
 from tests.bench.fleet_parts import commands
-from tests.bench.ground import Ground, children, wait_for
+from tests.bench.ground import Ground, wait_for
 from tests.bench.stub_agents import roles_file
-from tests.bench.w1_pipeline import Stage
 
-ROLE, DONE = "generator", "done"
-STARTS, KILLS = 3, 2
+ROLE = "generator"
+KILLS = 2
 FIRST_SECONDS, KILL_SECONDS = 60.0, 90.0
 CALL_SECONDS = 120
 SLOTS = 100
@@ -35,25 +32,16 @@ DEFAULT_SECONDS = 45.0
 TARGET_SECONDS = 15.0
 
 
-def measure_start(ground: Ground) -> Iterator[Figure]:
-    """From `convoy worker` to its first result on the log."""
-    ours = [_start(ground) for _ in range(STARTS)]
-    by_hand = [_start_by_hand(ground) for _ in range(STARTS)]
-    how = f"from starting the process to its first proposal on the log; median of {STARTS}"
-    yield Figure("start to first result", median(ours), "s", "by hand", median(by_hand), how=how)
-
-
-def measure_kill(ground: Ground) -> Iterator[Figure]:
+def measure(ground: Ground) -> Iterator[Figure]:
     """From SIGKILL of a worker to the start of its tasks in another."""
-    taken = [_kill(ground) for _ in range(KILLS)]
+    taken = [_kill(ground) for _ in range(ground.count(KILLS))]
     how = (
         f"two workers of {SLOTS} slots with {TASKS} calls in flight; from the SIGKILL of one to the start of "
-        f"the last of its tasks in the other; worst of {KILLS}"
+        f"the last of its tasks in the other; worst of {len(taken)}"
     )
-    worst = max(one.last for one in taken)
     yield Figure(
         "kill to running elsewhere",
-        worst,
+        max(taken),
         "s",
         "default settings",
         DEFAULT_SECONDS,
@@ -61,31 +49,10 @@ def measure_kill(ground: Ground) -> Iterator[Figure]:
         at_most=True,
         how=how,
     )
-    yield Figure("kill to first elsewhere", max(one.first for one in taken), "s")
 
 
 def _tasks(count: int, mark: str) -> list[load.Keyed]:
     return load.tasks(Codec.create(), count, count, ROLE, mark=mark)
-
-
-def _start(ground: Ground) -> float:
-    """Seconds of one start of ours, in a fleet of its own."""
-    codec = Codec.create()
-    with ground.topics(ROLE) as topics, commands(ground, topics.prefix, roles_file(SLOTS)) as started:
-        _open(ground, topics, codec)
-        started.start("projector")
-        load.send(ground.kafka, topics.tasks(ROLE), _tasks(1, "start"))
-        with load.sink(ground.kafka, topics.proposals) as sink:
-            sink.take(1)
-            began = time.monotonic()
-            started.start(ROLE)
-            [value] = sink.take(1)
-            seconds = time.monotonic() - began
-    payload = codec.decode(value, ProposalRecord).payload
-    if not isinstance(payload, Proposed):
-        raise Wrong(f"the worker did not do its task: {payload}")
-    ground.say(f"start: {seconds:.2f} s")
-    return seconds
 
 
 def _open(ground: Ground, topics: Topics, codec: Codec) -> None:
@@ -102,25 +69,6 @@ def _open(ground: Ground, topics: Topics, codec: Codec) -> None:
     load.send(ground.kafka, topics.proposals, [load.Keyed(load.WORKSPACE, codec.encode(opened))])
 
 
-def _start_by_hand(ground: Ground) -> float:
-    with ground.topics(ROLE, DONE) as topics:
-        load.send(ground.kafka, topics.tasks(ROLE), _tasks(1, "start"))
-        stage = Stage(ground.kafka, ground.redis, topics, ROLE, DONE)
-        with load.sink(ground.kafka, topics.tasks(DONE)) as sink:
-            began = time.monotonic()
-            with children((w1_pipeline.run_loop, (stage, True))):
-                sink.take(1)
-                return time.monotonic() - began
-
-
-@dataclass(frozen=True, slots=True)
-class Taken:
-    """How long after its worker was killed a task of it ran elsewhere, in seconds."""
-
-    first: float
-    last: float
-
-
 @dataclass(frozen=True, slots=True)
 class Begun:
     """One start of a call, as the stub noted it."""
@@ -130,7 +78,7 @@ class Begun:
     at: float
 
 
-def _kill(ground: Ground) -> Taken:
+def _kill(ground: Ground) -> float:
     log = ground.directory / f"calls-{time.monotonic_ns()}"
     log.touch()
     roles = roles_file(SLOTS, seconds=str(CALL_SECONDS), log=str(log))
@@ -150,7 +98,7 @@ def _kill(ground: Ground) -> Taken:
         wait_for(lambda: its <= _elsewhere(log, victim).keys(), "its tasks run elsewhere", KILL_SECONDS)
         starts = [at - killed for path, at in _elsewhere(log, victim).items() if path in its]
     ground.say(f"kill: {len(its)} tasks elsewhere after {min(starts):.1f} to {max(starts):.1f} s")
-    return Taken(min(starts), max(starts))
+    return max(starts)
 
 
 def _shares(ground: Ground, topics: Topics) -> int:

@@ -1,0 +1,91 @@
+"""The fixed costs on a laptop: a run without a fleet, the same run on a standing fleet, and an idle fleet.
+
+The job is one goal in a repository of ten files, for an agent that appends a line and ends. CPU time and
+memory include Kafka, Redis and the command itself.
+"""
+
+import json
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+import psutil
+
+from tests.bench.figures import Figure, Wrong
+from tests.bench.ground import Ground, descendants_cpu
+from tests.bench.user import CONVOY, User
+from tests.support.git_repos import repository, tree_of
+
+ROUNDS = 3
+SETTLE_SECONDS, IDLE_SECONDS = 15, 60
+IDLE_AIM = 2.0
+"""CPU seconds a minute."""
+FILES = {f"module_{number}.py": b"value = 1\n" for number in range(10)}
+ROLES = """
+[roles.scripted]
+kind = "edit"
+provider = "agent"
+options.argv = ["sh", "-c", "echo '# edited' >> module_0.py"]
+"""
+
+
+class Cost(NamedTuple):
+    """The elapsed time and the CPU time of a run, in seconds."""
+
+    elapsed: float
+    cpu: float
+
+
+def measure_start(ground: Ground) -> Iterator[Figure]:
+    """Measure `convoy run` in a repository that has never had a fleet."""
+    programs = [CONVOY, ground.against] if ground.against else [CONVOY]
+    costs: list[list[Cost]] = [[] for _ in programs]
+    for number in range(ground.count(ROUNDS)):
+        for side, program in enumerate(programs):
+            directory = ground.directory / f"{side}-{number}"
+            costs[side].append(_run(User(directory, ROLES, program), directory / "repository"))
+            ground.say(f"{program}: {costs[side][-1]}")
+    ours = _median(costs[0])
+    name, (elapsed, cpu) = ("other version", _median(costs[1])) if ground.against else ("", (None, None))
+    how = f"from the command to its exit, with the fleet's start and stop; median of {len(costs[0])}"
+    yield Figure("run without a fleet", ours.elapsed, "s", name, elapsed, how=how)
+    yield Figure("run without a fleet, CPU", ours.cpu, "s", name, cpu)
+
+
+def measure_standing(ground: Ground) -> Iterator[Figure]:
+    """Measure small jobs on a standing fleet, and then that fleet while it is idle."""
+    user, seconds = User(ground.directory, ROLES), ground.count(IDLE_SECONDS, 2)
+    with user.fleet("scripted") as pid:
+        costs = [_run(user, ground.directory / f"job-{number}") for number in range(ground.count(ROUNDS))]
+        time.sleep(ground.count(SETTLE_SECONDS, 0))
+        before = descendants_cpu()
+        time.sleep(seconds)
+        idle = (descendants_cpu() - before) * 60 / seconds
+        up = psutil.Process(pid)
+        memory = sum(one.memory_full_info().pss for one in (up, *up.children(recursive=True)))
+    cost = _median(costs)
+    yield Figure("run on a standing fleet", cost.elapsed, "s", how=f"median of {len(costs)}")
+    yield Figure("run on a standing fleet, CPU", cost.cpu, "s")
+    how = f"one role besides the service roles; over {seconds} s, after those jobs"
+    yield Figure("idle fleet, CPU", idle, "s/min", "aim", IDLE_AIM, 1.0, at_most=True, how=how)
+    yield Figure("idle fleet, memory", memory / 2**20, "MB", how="shared pages count once (PSS)")
+
+
+def _run(user: User, path: Path) -> Cost:
+    """Run the job in a new repository."""
+    repo = repository(path, FILES)
+    began, cpu = time.monotonic(), descendants_cpu()
+    printed = user.run(
+        repo, "run", "--agent", "scripted", "--workspace", path.name, "-o", "json", "Add a line"
+    )
+    cost = Cost(time.monotonic() - began, descendants_cpu() - cpu)
+    branch = json.loads(printed.splitlines()[-1])["branch"]
+    if b"# edited" not in tree_of(repo, branch)["module_0.py"][1]:
+        raise Wrong(f"{branch} lacks the agent's line")
+    return cost
+
+
+def _median(costs: Sequence[Cost]) -> Cost:
+    return Cost(median(one.elapsed for one in costs), median(one.cpu for one in costs))

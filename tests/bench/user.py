@@ -1,0 +1,79 @@
+"""Runs the installed command as a user does: with default settings, so with its own Kafka and Redis."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from codeconvoy.orchestrator.local.jars import kafka_jars
+from tests.bench.figures import Wrong
+from tests.bench.ground import wait_for
+from tests.support.services import jar_cache
+
+CONVOY = Path(sys.executable).with_name("convoy")
+COMMAND_SECONDS, START_SECONDS = 1_800.0, 300.0
+_FOREIGN = ("CONVOY_", "ANTHROPIC_", "OPENAI_", "GEMINI_", "CLAUDE", "PYTHONDONTWRITEBYTECODE")
+
+
+class User:
+    """A user without keys, whose fleet and caches are in one directory. Kafka's jars are already there."""
+
+    def __init__(self, directory: Path, roles: str, program: Path = CONVOY) -> None:
+        """`roles` is the text of a roles file."""
+        self._directory, self._program = directory, program
+        jars = kafka_jars(jar_cache())
+        (directory / "cache").mkdir(parents=True)
+        (directory / "cache" / jars.name).symlink_to(jars)
+        (directory / "roles.toml").write_text(roles)
+        self.environment = {
+            **{name: value for name, value in os.environ.items() if not name.startswith(_FOREIGN)},
+            "CONVOY_ROLES": str(directory / "roles.toml"),
+            "CONVOY_DATA": str(directory / "data"),
+            "CONVOY_CACHE": str(directory / "cache"),
+        }
+
+    def run(self, repository: Path, *arguments: str) -> str:
+        """Run a command in a repository, and return its standard output.
+
+        Raises:
+            Wrong: the command has failed.
+        """
+        done = subprocess.run(
+            (self._program, *arguments),
+            cwd=repository,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_SECONDS,
+            check=False,
+        )
+        if done.returncode:
+            raise Wrong(f"convoy {arguments[0]} has failed: {(done.stdout + done.stderr)[-2_000:]}")
+        return done.stdout
+
+    @contextmanager
+    def fleet(self, *roles: str) -> Iterator[int]:
+        """Keep a standing fleet with these roles, or all that can run. Yields the pid of `convoy up`."""
+        log = self._directory / "up.log"
+        chosen = ("--roles", ",".join(roles)) if roles else ()
+        with log.open("wb") as output:
+            up = subprocess.Popen(
+                (self._program, "up", "--no-view", "--supervised", *chosen),
+                cwd=self._directory,
+                env=self.environment,
+                stdin=subprocess.PIPE,
+                stdout=output,
+                stderr=output,
+            )
+
+        def is_up() -> bool:
+            if up.poll() is not None:
+                raise Wrong(f"convoy up has ended: {log.read_text()[-2_000:]}")
+            return "The fleet is up" in log.read_text()
+
+        with up:  # closing its input stops it
+            wait_for(is_up, "the fleet is up", START_SECONDS, 0.1)
+            yield up.pid

@@ -62,7 +62,7 @@ def shell(
     words = command or [_SHELL]
     line = words[0] if len(words) == 1 else shlex.join(words)
     commands = local_commands(settings, start.directory, printed_log())
-    for problem in commands.preparations.toolchains.problems:
+    for problem in commands.preparations.policy.toolchains.problems:
         stderr().print(plain(f"Warning: {problem}"))
     try:
         raise typer.Exit(asyncio.run(_run(commands, tree, prepare, line)))

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.settings import SandboxSettings
 from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.toolchains.toolchains import Toolchains, find_toolchains
 
 
@@ -17,11 +18,6 @@ def toolchains_of(settings: SandboxSettings) -> Toolchains:
 def preparations_of(
     settings: SandboxSettings, cache: Path, refused: Collection[str], *, unsandboxed: bool
 ) -> Preparations:
-    """Return the runner of `prepare` commands. It also gives other sandboxes their toolchains."""
-    return Preparations(
-        cache,
-        refused,
-        unsandboxed=unsandboxed,
-        toolchains=toolchains_of(settings),
-        megabytes=settings.prepared_megabytes,
-    )
+    """Return the runner of `prepare` commands."""
+    policy = SandboxPolicy(toolchains_of(settings), refused, unsandboxed)
+    return Preparations(cache, policy, settings.prepared_megabytes)

@@ -14,6 +14,7 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.sandbox import sandbox as sandbox_module
 from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.session import Session
 from tests.support.checkout_world import CheckoutWorld
@@ -247,7 +248,7 @@ def test_without_a_sandbox_agents_run_only_if_that_is_allowed(
     async def check() -> None:
         with pytest.raises(Unavailable, match="not installed"):
             await open_sandbox(LIMITS)
-        async with await open_sandbox(LIMITS, unsandboxed=True) as sandbox:
+        async with await open_sandbox(LIMITS, policy=SandboxPolicy(unsandboxed=True)) as sandbox:
             one = Agent(world, sandbox, await world.checkouts.open("w", sandbox.checkout))
             assert await one.run("git status --short; echo x > new; echo $HOME") == [
                 os.fsencode(sandbox.home)

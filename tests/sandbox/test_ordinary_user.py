@@ -61,8 +61,9 @@ def test_an_unsandboxed_worker_runs_commands_where_keyctl_is_refused() -> None:
     """A sandbox stands for the container: like Docker's default filter, it refuses keyctl and namespaces."""
     worker = """
 import asyncio
-from codeconvoy.workers.sandbox import command_run, limits
-outcome = asyncio.run(command_run.run("echo ran", str, limits.Limits(), unsandboxed=True, tests=False))
+from codeconvoy.workers.sandbox import command_run, limits, policy
+lenient = policy.SandboxPolicy(unsandboxed=True)
+outcome = asyncio.run(command_run.run("echo ran", str, limits.Limits(), policy=lenient, tests=False))
 print(outcome.sandbox, outcome.output_tail.decode())
 """
     source = [str(Path(__file__).parents[2])]

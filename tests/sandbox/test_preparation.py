@@ -149,7 +149,7 @@ def test_what_is_half_removed_is_made_again(project, monkeypatch):
 
 
 def test_the_cache_keeps_its_size_limit_and_what_is_in_use(project):
-    project.preparations = Preparations(project.root, (), megabytes=1)
+    project.preparations = Preparations(project.root, megabytes=1)
     plant(project.root, {"prepared/0123abcd/manifest.json": "{}"})  # of an earlier version
     held = project.prepare("truncate -s 600k ~/0")
     project.prepare("truncate -s 600k ~/1")

@@ -104,7 +104,7 @@ def test_no_secret_beside_the_tools_is_shown(project):
     seen = project.check(f"cat made; {look}", f"{look} > made")
     assert seen.startswith("ran\nran\n") and "https://p.test/simple" in seen
     assert SECRET not in seen
-    listed = str(list(describe_view(project.preparations.toolchains)))
+    listed = str(list(describe_view(project.preparations.policy.toolchains)))
     assert all(
         one in listed for one in (".cargo/bin", "env/pip.conf", "GOPROXY", "https://n.test/", "proxy.test")
     )
@@ -112,7 +112,7 @@ def test_no_secret_beside_the_tools_is_shown(project):
 
 
 def test_an_activated_environment_takes_packages_and_imports_the_project_from_the_checkout(project):
-    clone = project.preparations.toolchains_for(project.tree()).project
+    clone = project.tree().clone
     environment = project.root / clone / ".venv"
     venv.create(environment, symlinks=True)
     [packages] = environment.glob("lib/*/site-packages")
@@ -139,7 +139,7 @@ def test_a_copy_of_the_project_in_the_users_environment_is_not_imported(project,
     project.use(activated / "bin", VIRTUAL_ENV=str(activated))
     imports = "python -c 'import corp.other, corp.shop'"
     assert project.check(imports, "true") == "other"
-    clone = project.root / project.preparations.toolchains_for(project.tree()).project
+    clone = project.root / project.tree().clone
     installed = {
         "corp/shop/__pycache__/__init__.pyc": "",
         "shop-1.dist-info/direct_url.json": json.dumps({"url": clone.as_uri(), "dir_info": {}}),
@@ -167,7 +167,7 @@ def test_tools_that_only_root_can_read_are_reported(project, activated, monkeypa
     monkeypatch.setattr(toolchains, "_runs_commands_as_nobody", lambda: is_root)
     activated.chmod(0o700)
     project.use(activated / "bin")
-    assert (str(activated) in str(project.preparations.toolchains.problems)) == is_root
+    assert (str(activated) in str(project.preparations.policy.toolchains.problems)) == is_root
 
 
 def test_settings_add_paths_and_variables(project, monkeypatch):
@@ -179,7 +179,7 @@ def test_settings_add_paths_and_variables(project, monkeypatch):
         settings={"paths": given.paths, "variables": given.variables}, SDK=f"{project.home}/sdk", OTHER="x"
     )
     assert project.check("echo $(cat $SDK/data) $MODE $OTHER") == "found test"
-    assert "absent' does not exist" in project.preparations.toolchains.problems[0]
+    assert "absent' does not exist" in project.preparations.policy.toolchains.problems[0]
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ from pathlib import Path
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.checkout_world import CheckoutWorld
@@ -28,7 +29,7 @@ class Project:
         self.checkouts = CheckoutWorld(root, files)
         self.world = self.checkouts.world
         self.snapshots = Snapshots(FileReader(self.world.log, self.world.cache))
-        self.preparations = Preparations(root, ())
+        self.preparations = Preparations(root)
 
     def use(self, *path, settings=None, **variables) -> None:
         """Give the worker these folders before the system's on its PATH, and these variables."""
@@ -38,7 +39,7 @@ class Project:
             **variables,
         }
         self.preparations = Preparations(
-            self.root, (), toolchains=find_toolchains(environment, **settings or {})
+            self.root, SandboxPolicy(find_toolchains(environment, **settings or {}))
         )
 
     def tree(self):

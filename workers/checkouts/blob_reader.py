@@ -7,13 +7,12 @@ from functools import cached_property
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.workers.checkouts.conversions import LFS, Conversions
+from codeconvoy.workers.checkouts.ignored import MAX_RULES_BYTES
 from codeconvoy.workers.checkouts.names import stays_inside
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.attributes import FILE_NAME
 from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.sandbox.directory import Directory
-
-_MAX_RULES_BYTES = 1024**2
 
 
 class BlobReader:
@@ -74,7 +73,7 @@ class BlobReader:
         if not changed:
             return tree.conversions
         rules = {
-            path: self._directory.read(path, _MAX_RULES_BYTES) or b""
+            path: self._directory.read(path, MAX_RULES_BYTES) or b""
             for path in {*attribute_files(tree.files), *changed}
             if path in files and stat.S_ISREG(files[path].st_mode)
         }

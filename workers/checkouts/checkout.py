@@ -32,12 +32,10 @@ from codeconvoy.workers.checkouts.replacement import replace_files
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, Move, Replaced, plan_move, with_edits
 from codeconvoy.workers.resolution.standalone import MergeResult
-from codeconvoy.workers.sandbox.access_times import Reads, records_reads
-from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.access_times import TICK_SECONDS, Reads, records_reads
+from codeconvoy.workers.sandbox.directory import Directory, give
 
 TOO_LARGE = f"all edits together are over {MAX_PROPOSAL_BYTES} bytes"
-_TICK_SECONDS = 0.01
-"""The kernel's clock for files may stand still for this long: two changes within it look the same."""
 _ATTEMPTS = 3
 """To move while the program changes the same files."""
 
@@ -129,7 +127,7 @@ class Checkout:
         """Files that `prepare` has made and that git doesn't ignore."""
         self._replaced: dict[str, Replaced] = {}
         """Files that were replaced while the program worked, until it was seen to read them again."""
-        time.sleep(_TICK_SECONDS)  # whatever is changed from now on has another time
+        time.sleep(TICK_SECONDS)  # whatever is changed from now on has another time
         self._stamps = {name: _Stamp(about.st_ino, about.st_ctime_ns) for name, about in written.items()}
 
     @property
@@ -240,7 +238,7 @@ class Checkout:
         for path, about in files.items():
             self._replaced[path] = Replaced(known[path], edited.get(path), about.st_mtime_ns)
         self._reads.watch(files)
-        time.sleep(_TICK_SECONDS)  # whatever is read from now on has another time
+        time.sleep(TICK_SECONDS)  # whatever is read from now on has another time
 
     def forget_files(self) -> None:
         """Take what the program writes as it is: without a conversation it knows no older versions."""
@@ -328,7 +326,7 @@ class Checkout:
                 # The log has the content of a file whose mode alone has changed.
                 length = 0 if known is not None and after.blob == known.blob else len(content)
                 if after == known:
-                    if time.time_ns() - about.st_ctime_ns > _TICK_SECONDS * 10**9:
+                    if time.time_ns() - about.st_ctime_ns > TICK_SECONDS * 10**9:
                         self._stamps[path] = _Stamp(about.st_ino, about.st_ctime_ns)
                 elif obstacle := listing.obstacle(path) or reader.obstacle(path, after, content):
                     left_out[path] = obstacle
@@ -408,9 +406,7 @@ class Checkout:
         is in the way that `clear` would remove."""
         staging = self.path.with_name(f"{self.path.name}.new")
         staging.mkdir(mode=0o700)
-        owner = self.path.stat()
-        if owner.st_uid != os.geteuid():  # new files belong to the owner of their directory
-            os.chown(staging, owner.st_uid, owner.st_gid)
+        give(staging, self.path.stat())
         now = time.time_ns()
         try:
             present = {path: entry for path, entry in move.files.items() if entry is not None}

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pygit2
 
+MAX_RULES_BYTES = 1024**2
+"""Bytes that are read of a `.gitignore` or `.gitattributes`."""
 _GENERATED = """__pycache__/
 .venv/
 /venv/

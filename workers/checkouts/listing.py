@@ -13,12 +13,11 @@ from dataclasses import dataclass, field
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.paths import MAX_PATH_BYTES
 from codeconvoy.workers.checkouts.git_directory import read_index
-from codeconvoy.workers.checkouts.ignored import IgnoreRules, ignore_rules
+from codeconvoy.workers.checkouts.ignored import MAX_RULES_BYTES, IgnoreRules, ignore_rules
 from codeconvoy.workers.sandbox.directory import Directory, read_at
 
 MAX_FILES = 500_000
 """In one checkout, ignored files included where they have to be looked at."""
-_MAX_RULES_BYTES = 1024**2
 _GIT, _RULES = ".git", ".gitignore"
 
 
@@ -101,7 +100,7 @@ class _Walk:
                 if _is_environment(folder, names) and folder not in self._folders:
                     self.found.ignored.append(folder)
                     return []
-                if _is_file(names.get(_RULES)) and (rules := read_at(descriptor, _RULES, _MAX_RULES_BYTES)):
+                if _is_file(names.get(_RULES)) and (rules := read_at(descriptor, _RULES, MAX_RULES_BYTES)):
                     self._rules.add(folder, rules)
                 for name in names.keys() - {_GIT}:
                     path = f"{folder}/{name}" if folder else name
@@ -115,7 +114,7 @@ class _Walk:
 
     def _note_repository(self, folder: str) -> None:
         """Note a linked work tree, or the files that a nested repository tracks."""
-        if b"/.git/worktrees/" in (self._directory.read(f"{folder}/{_GIT}", _MAX_RULES_BYTES) or b""):
+        if b"/.git/worktrees/" in (self._directory.read(f"{folder}/{_GIT}", MAX_RULES_BYTES) or b""):
             self.found.work_trees.append(f"{folder}/")
         else:
             self.want(

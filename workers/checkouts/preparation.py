@@ -3,7 +3,6 @@
 import asyncio
 import os
 import weakref
-from collections.abc import Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -17,8 +16,8 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.sandbox.limits import FOR_PREPARE, PREPARED_MEGABYTES
+from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
-from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
@@ -39,30 +38,13 @@ class Preparations:
     """Runs `prepare` commands, in a sandbox with the web and without keys."""
 
     def __init__(
-        self,
-        cache: Path,
-        refused: Collection[str],
-        *,
-        unsandboxed: bool = False,
-        toolchains: Toolchains = SYSTEM_ONLY,
-        megabytes: int = PREPARED_MEGABYTES,
+        self, cache: Path, policy: SandboxPolicy = STRICT, megabytes: int = PREPARED_MEGABYTES
     ) -> None:
-        """Keep the results below a directory, which several processes may use.
-
-        Args:
-            cache: the worker's cache.
-            refused: hosts that the commands must not reach, see `Forwarding.to_internet`.
-            unsandboxed: see `open_sandbox`.
-            toolchains: the tools that the commands use. So must every sandbox that gets a result.
-            megabytes: the size limit of all results together.
-        """
-        self.refused, self.unsandboxed, self.toolchains = refused, unsandboxed, toolchains
+        """Keep up to `megabytes` of results in the worker's cache, which several processes may use."""
+        self.policy = policy
+        """A result only works in a sandbox with the policy under which it was made."""
         self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
-
-    def toolchains_for(self, tree: SnapshotTree) -> Toolchains:
-        """Return the toolchains for a sandbox that holds this snapshot."""
-        return replace(self.toolchains, project=(tree.repositories.source.repo.workdir or "").rstrip("/"))
 
     async def get(
         self, command: str, tree: SnapshotTree, *, directory: str = "", log: CommandLog | None = None
@@ -84,8 +66,8 @@ class Preparations:
             command,
             directory,
             tree.repositories.source.repo.path,
-            self.toolchains.fingerprint(),
-            self.unsandboxed,
+            self.policy.toolchains.fingerprint(),
+            self.policy.unsandboxed,
         )
         # Agents that start together wait for one run. Checks of different edits don't wait for each other.
         async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
@@ -108,8 +90,7 @@ class Preparations:
 
         older = await asyncio.to_thread(self._cache.find, run.key, is_trusted)
         limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
-        toolchains = self.toolchains_for(tree)
-        async with await open_sandbox(limits, unsandboxed=self.unsandboxed, toolchains=toolchains) as sandbox:
+        async with await open_sandbox(limits, self.policy.for_project(tree.clone)) as sandbox:
             await sandbox.in_thread(tree.write, sandbox.checkout)
             if older is not None:
                 await older.install_caches(sandbox)
@@ -130,7 +111,7 @@ class Preparations:
         try:
             session = await sandbox.start(
                 ["/bin/sh", "-c", run.command],
-                await ways.to_internet(self.refused),
+                await ways.to_internet(self.policy.refused),
                 read_only=run.tree.shared,
                 stderr=asyncio.subprocess.STDOUT,
                 directory=run.directory,
@@ -139,7 +120,7 @@ class Preparations:
         finally:
             await ways.close()
         if status != 0:
-            notes = [f"codeconvoy: {one}" for one in (*self.toolchains.problems, *ways.failures)]
+            notes = [f"codeconvoy: {one}" for one in (*self.policy.toolchains.problems, *ways.failures)]
             for note in notes:
                 run.log.note(note)
             output = "\n".join((tail.decode(errors="replace").strip(), *notes))

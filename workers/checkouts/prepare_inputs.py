@@ -11,11 +11,9 @@ import msgspec
 
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.trees import Files
-from codeconvoy.workers.sandbox.access_times import records_reads, unread_times
+from codeconvoy.workers.sandbox.access_times import TICK_SECONDS, records_reads, unread_times
 
 _HEAD = ".git/HEAD"
-_TICK_SECONDS = 0.02
-"""The kernel's clock for files may stand still for half of this."""
 
 
 class Inputs(msgspec.Struct, frozen=True):
@@ -53,7 +51,7 @@ class Observation:
         self._before = self._scan()
         self.begun_ns = time.time_ns()
         """Whatever the command changes has a later change time."""
-        time.sleep(_TICK_SECONDS)
+        time.sleep(TICK_SECONDS)
 
     def finish(self) -> tuple[Inputs, list[str], list[str]]:
         """Return the command's inputs, the tracked files that it has changed, and all written paths."""

@@ -12,9 +12,10 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.checkouts.download_caches import keep_only_caches
 from codeconvoy.workers.checkouts.prepare_inputs import Inputs
-from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.directory import Directory, give
 from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.places import in_pages
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 SHARED_FROM_BYTES = 64 * 1024**2
@@ -22,7 +23,6 @@ SHARED_FROM_BYTES = 64 * 1024**2
 EXDEV for a shared directory, as it does in a container."""
 LAYER, COPIES, OUTPUT = "layer", "copies", "output"
 """Names in the directory of a result. The first two are laid out like the files of a sandbox."""
-_PAGE = 4096
 
 
 class Manifest(msgspec.Struct, frozen=True):
@@ -118,7 +118,7 @@ def store_files(
         )
         target = directory / LAYER / part / path if is_shared else directory / COPIES / path
         target.parent.mkdir(parents=True, exist_ok=True)
-        _give(str(target.parent), owner)
+        give(target.parent, owner)
         copy_new(root / path, target, owner, link)
 
 
@@ -127,7 +127,7 @@ def measure(path: Path) -> int:
     size, waiting = 0, [str(path)]
     while waiting:
         about = os.lstat(name := waiting.pop())
-        size += -(-about.st_size // _PAGE) * _PAGE
+        size += in_pages(about.st_size)
         if stat.S_ISDIR(about.st_mode):
             waiting += (f"{name}/{entry}" for entry in os.listdir(name))
     return size
@@ -150,19 +150,14 @@ def copy_new(
         if stat.S_ISDIR(about.st_mode):
             if not exists:
                 os.mkdir(new, about.st_mode & 0o777 | stat.S_IRWXU)
-                _give(new, owner)
+                give(new, owner)
             if stat.S_ISDIR(os.lstat(new).st_mode):
                 waiting += ((f"{old}/{name}", f"{new}/{name}") for name in os.listdir(old))
         elif not exists and stat.S_ISLNK(about.st_mode):
             os.symlink(os.readlink(old), new)
-            _give(new, owner)
+            give(new, owner)
         elif not exists and stat.S_ISREG(about.st_mode) and not (link and link(old, new, about)):
             shutil.copyfile(old, new)
             os.chmod(new, about.st_mode & 0o777)
             os.utime(new, ns=(about.st_atime_ns, about.st_mtime_ns))
-            _give(new, owner)
-
-
-def _give(path: str, owner: os.stat_result) -> None:
-    if owner.st_uid != os.geteuid():
-        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+            give(new, owner)

@@ -34,8 +34,8 @@ from codeconvoy.workers.git.trees import Files
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.places import in_pages
 
-_PAGE = 4096
 _KEPT = 4
 """Workspaces whose contents are kept."""
 _SPARE = 64 * 1024**2
@@ -69,6 +69,11 @@ class SnapshotTree:
         """The directories that git needs to read in a sandbox. They exist as long as this object does."""
         return (str(self.repositories.directory),)
 
+    @property
+    def clone(self) -> str:
+        """The path of the user's clone; empty for a bare or remote repository."""
+        return (self.repositories.source.repo.workdir or "").rstrip("/")
+
     @cached_property
     def conversions(self) -> Conversions:
         """The conversions that the snapshot's `.gitattributes` ask for."""
@@ -87,8 +92,7 @@ class SnapshotTree:
     @cached_property
     def size(self) -> int:
         """Bytes of memory that all files take, in whole pages."""
-        lengths = (self.contents.length(entry.blob) for entry in self._on_disk().values())
-        return sum(-(-length // _PAGE) * _PAGE for length in lengths)
+        return sum(in_pages(self.contents.length(entry.blob)) for entry in self._on_disk().values())
 
     def commit(self, *parents: str, subject: str = "Snapshot") -> str:
         """Return the id of a commit with these files, by default on top of the commits of people."""

@@ -12,6 +12,8 @@ from pathlib import Path
 SEARCH_FILES = 20
 """Read within `SEARCH_SECONDS`: nobody opens so many one by one."""
 SEARCH_SECONDS = 1.0
+TICK_SECONDS = 0.02
+"""Two accesses of a file within this time may get the same timestamp: twice the kernel's longest tick."""
 _READ_BY_GIT = (".gitignore", ".gitattributes")
 """`git status` reads them, whatever the program wanted."""
 _PAST_NS = 10 * 10**9

@@ -12,12 +12,13 @@ from codeconvoy.schemas.errors import Unavailable, Unlimited
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.sandbox import reporter, sandbox
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.directory import give
 from codeconvoy.workers.sandbox.launcher.plan import LIBRARY
 from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.sandbox.report import TestReport, read_report
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.sandbox.session import Session
-from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 MAX_REPORT_BYTES = 1024**2
 """Of all reports of tests: some 50,000 runs."""
@@ -48,8 +49,7 @@ async def run(
     *,
     read_only: Sequence[str] = (),
     install: Callable[[Sandbox], Awaitable[None]] | None = None,
-    toolchains: Toolchains = SYSTEM_ONLY,
-    unsandboxed: bool = False,
+    policy: SandboxPolicy = STRICT,
     tests: bool = True,
     directory: str = "",
     log: CommandLog | None = None,
@@ -63,8 +63,7 @@ async def run(
         limits: what the command may use; at the time limit all of its processes are killed.
         read_only: directories of the host that it may read.
         install: adds what `prepare` has made.
-        toolchains: the user's tools that the command finds.
-        unsandboxed: run it even if the sandbox or one of its limits is unavailable.
+        policy: what the command may see.
         tests: the command's purpose is to run tests, so it has failed if none was reported as passed.
         directory: the folder of the checkout that the command starts in.
         log: receives the whole output.
@@ -75,11 +74,11 @@ async def run(
     """
     argv = ["/bin/sh", "-c", command] if isinstance(command, str) else list(command)
     try:
-        if not unsandboxed:
+        if not policy.unsandboxed:
             await asyncio.to_thread(sandbox.bubblewrap)
     except Unavailable as why:
         return not_executed(why)
-    async with await sandbox.open_sandbox(limits, unsandboxed=unsandboxed, toolchains=toolchains) as place:
+    async with await sandbox.open_sandbox(limits, policy) as place:
         await place.in_thread(fill, place.checkout)
         if install is not None:
             await install(place)
@@ -131,8 +130,7 @@ class _Report:
         fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, MAX_REPORT_BYTES)
         # Write-only from now on: what was reported can't be read back, changed or removed.
         os.chmod(library / _REPORT, 0o200)
-        if (owner := place.home.stat()).st_uid != os.geteuid():
-            os.chown(library / _REPORT, owner.st_uid, owner.st_gid)
+        give(library / _REPORT, place.home.stat())
         modules = filter(None, (place.library, place.toolchains.variables.get("PYTHONPATH")))
         self.environment = {
             "PYTHONHASHSEED": "0",

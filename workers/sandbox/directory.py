@@ -26,9 +26,7 @@ class Directory:
     def __init__(self, path: Path) -> None:
         """Open a directory that exists."""
         self._root = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        about = os.fstat(self._root)
-        is_ours = about.st_uid == os.geteuid()
-        self._owner = None if is_ours else (about.st_uid, about.st_gid)
+        self._owner = os.fstat(self._root)
 
     def close(self) -> None:
         """Close it."""
@@ -53,17 +51,13 @@ class Directory:
                 if create:
                     with contextlib.suppress(FileExistsError):
                         os.mkdir(part, 0o755, dir_fd=here)
-                        self._give(part, here)
+                        give(part, self._owner, here)
                 below = open_folder(part, here)
                 os.close(here)
                 here = below
             yield here
         finally:
             os.close(here)
-
-    def _give(self, name: str, folder: int) -> None:
-        if self._owner is not None:
-            os.chown(name, *self._owner, dir_fd=folder, follow_symlinks=False)
 
     def remove(self, path: str) -> None:
         """Remove a file, if there is one, and the directories that it leaves empty."""
@@ -88,7 +82,7 @@ class Directory:
                     rights = 0o755 if mode is Mode.EXECUTABLE else 0o644
                     with os.fdopen(os.open(new, _NEW, rights, dir_fd=folder), "wb") as file:
                         file.write(content)
-                self._give(new, folder)
+                give(new, self._owner, folder)
                 os.rename(new, name, src_dir_fd=folder, dst_dir_fd=folder)
             except OSError:
                 with contextlib.suppress(FileNotFoundError):
@@ -120,6 +114,7 @@ class Directory:
             with self.folder(parent, create=True) as folder:
                 for name, entry in named:
                     self._create(folder, name, entry, contents)
+                    give(name, self._owner, folder)
                     os.utime(name, ns=unread_times(now_ns), dir_fd=folder, follow_symlinks=False)
                     path = f"{parent}/{name}" if parent else name
                     written[path] = os.stat(name, dir_fd=folder, follow_symlinks=False)
@@ -129,14 +124,11 @@ class Directory:
         """Write a file or symlink that is not there yet."""
         if entry.mode is Mode.SYMLINK:
             os.symlink(contents.read(entry.blob), os.fsencode(name), dir_fd=folder)
-            self._give(name, folder)
             return
         mode = 0o755 if entry.mode is Mode.EXECUTABLE else 0o644
         descriptor = os.open(name, _NEW, mode, dir_fd=folder)
         try:
             contents.copy(entry.blob, descriptor)
-            if self._owner is not None:
-                os.fchown(descriptor, *self._owner)
         finally:
             os.close(descriptor)
 
@@ -184,6 +176,12 @@ class Directory:
                 return read_at(folder, name, limit)
         except OSError:
             return None
+
+
+def give(path: str | Path, owner: os.stat_result, folder: int | None = None) -> None:
+    """Give a new file to the owner of another one: a sandbox of root runs as nobody."""
+    if owner.st_uid != os.geteuid():
+        os.chown(path, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)
 
 
 def open_folder(name: str, parent: int) -> int:

@@ -7,6 +7,12 @@ from pathlib import Path
 MEMORY = Path("/dev/shm")
 MEMORY_TIMES = 20
 """Files are put there if so many times their size is free."""
+_PAGE = 4096
+
+
+def in_pages(length: int) -> int:
+    """Return the bytes of memory that a file of this length takes."""
+    return -(-length // _PAGE) * _PAGE
 
 
 def place_for(size: int, memory: Path = MEMORY) -> Path:

@@ -39,9 +39,9 @@ from codeconvoy.workers.sandbox.launcher import plan as places
 from codeconvoy.workers.sandbox.launcher.plan import STAGE, WRITABLE, LaunchPlan
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.namespaces import IMPORT_LAUNCHER, Namespaces, open_namespaces
+from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.sandbox.session import PipeEnd, Session
-from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 _PROBE_SECONDS = 120.0
 _REMEDY = "See docs/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
@@ -73,8 +73,9 @@ def bubblewrap() -> str:
 
 async def _probe(program: str) -> str:
     """Start the interpreter, not just `true`: it must find its files. Returns why that fails, or nothing."""
+    lenient = SandboxPolicy(unsandboxed=True)
     try:
-        async with await _open(program, Limits(wall_seconds=_PROBE_SECONDS), lenient=True) as sandbox:
+        async with await _open(program, Limits(wall_seconds=_PROBE_SECONDS), lenient) as sandbox:
             session = await sandbox.start([sys.executable, "-c", ""])
             code = await session.wait()
             return session.errors().decode(errors="replace").strip() or f"exit status {code}" if code else ""
@@ -111,14 +112,12 @@ class Sandbox:
         made: Namespaces | ScratchDirectory,
         groups: Sequence[cgroups.ControlGroup],
         limits: Limits,
-        *,
-        lenient: bool,
-        toolchains: Toolchains,
+        policy: SandboxPolicy,
     ) -> None:
         """Use `open_sandbox`."""
         self._program, self._made, self._groups = program, made, groups
-        self._limits, self._lenient = limits, lenient
-        self.toolchains = toolchains
+        self._limits, self._lenient = limits, policy.unsandboxed
+        self.toolchains = policy.toolchains
         self._session: Session | None = None
         self._threads: list[asyncio.Future[Any]] = []
         if isinstance(made, Namespaces):
@@ -327,15 +326,8 @@ class Sandbox:
         await self.close()
 
 
-async def open_sandbox(
-    limits: Limits, *, unsandboxed: bool = False, toolchains: Toolchains = SYSTEM_ONLY
-) -> Sandbox:
-    """Make a sandbox for one agent.
-
-    Args:
-        limits: what its programs may use.
-        unsandboxed: run programs even if the sandbox or one of its limits is unavailable.
-        toolchains: the user's tools that its programs find.
+async def open_sandbox(limits: Limits, policy: SandboxPolicy = STRICT) -> Sandbox:
+    """Make a sandbox for one agent or command.
 
     Raises:
         Unavailable: it can't be made here.
@@ -343,10 +335,10 @@ async def open_sandbox(
     try:
         program: str | None = await asyncio.to_thread(bubblewrap)
     except Unavailable:
-        if not unsandboxed:
+        if not policy.unsandboxed:
             raise
         program = None
-    opening = asyncio.ensure_future(_open(program, limits, lenient=unsandboxed, toolchains=toolchains))
+    opening = asyncio.ensure_future(_open(program, limits, policy))
     try:
         return await asyncio.shield(opening)
     except asyncio.CancelledError:
@@ -355,9 +347,7 @@ async def open_sandbox(
         raise
 
 
-async def _open(
-    program: str | None, limits: Limits, *, lenient: bool, toolchains: Toolchains = SYSTEM_ONLY
-) -> Sandbox:
+async def _open(program: str | None, limits: Limits, policy: SandboxPolicy) -> Sandbox:
     """Make a sandbox with this bubblewrap, or without one."""
     groups = await asyncio.to_thread(cgroups.create, limits.memory_bytes, limits.processes + _OVERHEAD)
     try:
@@ -370,7 +360,7 @@ async def _open(
         for group in groups:
             group.remove()
         raise
-    return Sandbox(program, made, groups, limits, lenient=lenient, toolchains=toolchains)
+    return Sandbox(program, made, groups, limits, policy)
 
 
 def _rlimits(limits: Limits, *, counted: bool) -> list[tuple[int, int]]:

@@ -54,7 +54,7 @@ async def run_preflight(
         what = "fails before any change" if executed else "can't start"
         reason = f"the check {what} (exit status {code}): {found.cause}"
     # Even a check that passes may have used another tool or mirror than the user's shell.
-    reason += "".join(f"\nWarning: {problem}" for problem in commands.preparations.toolchains.problems)
+    reason += "".join(f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems)
     return Checked(
         passed=code == 0, executed=executed, exit_code=code, detail=output, reason=reason, remedy=remedy
     )

@@ -89,7 +89,9 @@ class AgentRuns:
             url = "" if program.login is not None else await forwarding.to_socket(socket)
             personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
             has_internet = program.has_internet
-            variables = await forwarding.to_internet(tools.preparations.refused) if has_internet else {}
+            variables = (
+                await forwarding.to_internet(tools.preparations.policy.refused) if has_internet else {}
+            )
             yield AgentRun(
                 program,
                 task,
@@ -116,8 +118,7 @@ class AgentRuns:
         )
         return await open_sandbox(
             prepared.add_room(limits) if prepared else limits,
-            unsandboxed=self.tools.preparations.unsandboxed,
-            toolchains=self.tools.preparations.toolchains_for(tree),
+            policy=self.tools.preparations.policy.for_project(tree.clone),
         )
 
     async def _run_prepare(self, tree: SnapshotTree) -> Prepared:

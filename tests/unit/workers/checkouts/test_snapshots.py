@@ -95,7 +95,7 @@ def test_contents_that_no_snapshot_needs_are_given_up(
     world: GitWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("codeconvoy.workers.checkouts.snapshots._SPARE", 0)
-    monkeypatch.setattr("codeconvoy.workers.checkouts.snapshots._PAGE", 1)
+    monkeypatch.setattr("codeconvoy.workers.sandbox.places._PAGE", 1)
     reader = snapshots(world)
     first = asyncio.run(reader.read("w", 0)).contents
     for _ in range(30):
@@ -107,7 +107,7 @@ def test_contents_that_no_snapshot_needs_are_given_up(
 
 def test_what_only_the_log_holds_is_never_given_up(world: GitWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("codeconvoy.workers.checkouts.snapshots._SPARE", 0)
-    monkeypatch.setattr("codeconvoy.workers.checkouts.snapshots._PAGE", 1)
+    monkeypatch.setattr("codeconvoy.workers.sandbox.places._PAGE", 1)
     reader = snapshots(world)
     newest = world.edit({"a.py": os.urandom(1000)}).change
     for number in (newest, 1, newest):

@@ -18,6 +18,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.sandbox import cgroups, command_run, namespaces, sandbox
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from tests.support.directories import copy_of
 
 MIB = 1024**2
@@ -46,7 +47,11 @@ def either(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> I
 
 
 def run(command: Sequence[str] | str, checkout: Path, limits: Limits = Limits()) -> CommandOutcome:
-    return asyncio.run(command_run.run(command, copy_of(checkout), limits, unsandboxed=True, tests=False))
+    return asyncio.run(
+        command_run.run(
+            command, copy_of(checkout), limits, policy=SandboxPolicy(unsandboxed=True), tests=False
+        )
+    )
 
 
 def python(code: str) -> list[str]:
@@ -233,7 +238,9 @@ def test_cancelling_kills_all_descendants(checkout: Path, either: str) -> None:
 
     async def cancelled() -> None:
         task = asyncio.create_task(
-            command_run.run(f"sleep {marker}", copy_of(checkout), Limits(), unsandboxed=True)
+            command_run.run(
+                f"sleep {marker}", copy_of(checkout), Limits(), policy=SandboxPolicy(unsandboxed=True)
+            )
         )
         while not await asyncio.to_thread(running, marker):
             assert not task.done()
@@ -251,11 +258,12 @@ def test_a_killed_worker_takes_its_command_along(checkout: Path, either: str) ->
     code = f"""
 import asyncio
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.sandbox import command_run, limits, sandbox
+from codeconvoy.workers.sandbox import command_run, limits, policy, sandbox
 def missing(): raise Unavailable("Sandbox", "", "")
 {missing}
 command = "trap '' TERM; (setsid sleep {marker} &); sleep {marker}"
-asyncio.run(command_run.run(command, lambda checkout: None, limits.Limits(), unsandboxed=True))
+lenient = policy.SandboxPolicy(unsandboxed=True)
+asyncio.run(command_run.run(command, lambda checkout: None, limits.Limits(), policy=lenient))
 """
     with subprocess.Popen(python(code)) as worker:
         while not running(marker):

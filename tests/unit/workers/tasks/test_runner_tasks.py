@@ -34,7 +34,7 @@ def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work) -> Proposed:
     world.edit(edits)
 
     async def go() -> Proposed:
-        runner = RunnerTasks(FileReader(world.log, world.cache), "runner/1", Preparations(world.cache, ()))
+        runner = RunnerTasks(FileReader(world.log, world.cache), "runner/1", Preparations(world.cache))
         try:
             return await runner.execute(a_task(work, path="test_a.py", after=1, role="runner"))
         finally:

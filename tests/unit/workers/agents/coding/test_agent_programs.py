@@ -19,6 +19,7 @@ from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.roles.factory import coding_agent
 from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support import contexts
@@ -172,7 +173,7 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
     none: Any = None
 
     async def run() -> Ended:
-        async with await open_sandbox(Limits(), toolchains=find_toolchains(os.environ)) as sandbox:
+        async with await open_sandbox(Limits(), SandboxPolicy(find_toolchains(os.environ))) as sandbox:
             checkout, calls = SimpleNamespace(tree=SimpleNamespace(shared=())), SimpleNamespace(failure=None)
             agent = AgentRun(coding_agent(own, KEYS)[0], contexts.edit().task, sandbox, checkout, calls, none)
             return await agent._run_turn("", "", None)

@@ -32,6 +32,6 @@ def test_only_a_failure_of_the_edits_is_reported(
     checkout = CheckoutWorld(tmp_path, FILES).open()
     for path, content in edits.items():
         (checkout.path / path).write_bytes(content)
-    commands = SnapshotCommands(Preparations(tmp_path, ()))
+    commands = SnapshotCommands(Preparations(tmp_path))
     one = AgentCheck(check, 10, commands, PREPARE)
     assert asyncio.run(one.failure(checkout.tree, collect(checkout).edits)) == failure

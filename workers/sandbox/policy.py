@@ -1,0 +1,25 @@
+"""The worker's rules for all of its sandboxes. No job or repository can change them."""
+
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+
+from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
+
+
+@dataclass(frozen=True, slots=True)
+class SandboxPolicy:
+    """What the programs in a sandbox may see and reach."""
+
+    toolchains: Toolchains = SYSTEM_ONLY
+    """The user's tools."""
+    refused: Collection[str] = ()
+    """Hosts that programs with internet access must not reach."""
+    unsandboxed: bool = False
+    """Run programs even if the sandbox or one of its limits is unavailable."""
+
+    def for_project(self, clone: str) -> "SandboxPolicy":
+        """Return the policy under which paths into the user's clone lead to the checkout."""
+        return replace(self, toolchains=replace(self.toolchains, project=clone))
+
+
+STRICT = SandboxPolicy()

@@ -546,6 +546,10 @@ components:
           description: Run `prepare` and start the check before any agent, and end the job if either can't run.
           type: boolean
           default: true
+        gate:
+          description: Land changes only after they have passed the check together. Applies if no task has a path.
+          type: boolean
+          default: true
       required:
       - repository
       additionalProperties: false

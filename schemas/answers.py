@@ -14,7 +14,7 @@ class AnswerKind(StrEnum):
     LANDED = "landed"
     """The proposal's edits are in the workspace, or it had none and its result counts."""
     SENT_BACK = "sent_back"
-    """Files that the proposal edits or judges have changed since its snapshot, so the work is repeated."""
+    """The work is repeated: files that the proposal edits or judges have changed, or it breaks the check."""
     REFUSED = "refused"
     """The proposal can never land."""
     VOID = "void"
@@ -56,3 +56,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The round was voided because the job's budget is used up."""
     refusal: Refusal | None = None
     """The mistake in the job for which the round was voided."""
+    check_output: str = ""
+    """If the gate has sent the proposal back: the end of the failed check's output, never empty."""

@@ -57,6 +57,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The job begins with a preflight. False in records that were written before there was one."""
     chooses_workspace: bool = False
     """The git worker chooses the workspace. If false, an empty one is derived from repository and ref."""
+    may_use_gate: bool = False
+    """The spec's `gate` applies. False in records that were written before there was a gate."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):
@@ -125,6 +127,17 @@ class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     merge: MergeTry
     files: tuple[str, ...]
     tried: tuple[Tried, ...] = ()
+
+
+class Queued(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Queued"):
+    """A proposal has joined the queue of its workspace's gate. Its round stays open."""
+
+    task_id: str
+    round: int
+    proposal: int
+    """Offset of the queued record on `proposals`."""
+    merges: int = 0
+    """The number of the round's latest try to merge. It orders this fact among those of merges."""
 
 
 class CloseAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CloseAnswered"):
@@ -241,6 +254,7 @@ FactPayload = (
     | TaskDelayed
     | JobRestored
     | TaskRestored
+    | Queued
 )
 
 

@@ -11,11 +11,19 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
+from codeconvoy.schemas.gate_records import (
+    CheckFailed,
+    GateRecord,
+    GateSettings,
+    Stamp,
+)
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.results import Result
 
 IN_GIT = -1
 """In place of an offset: the content is not on the log, but in the repository."""
+NOT_QUEUED = -1
+"""In place of the offset of a queued proposal."""
 MAX_EDITS = 1_000
 MAX_PROPOSAL_BYTES = 8_000_000
 """The limit of all contents of a proposal together. It leaves room in the record for the other fields."""
@@ -53,6 +61,8 @@ class WorkspaceOpened(
     """The directory in which that job runs its commands."""
     follows: str = ""
     """The workspace that this one replaces, for jobs that name none."""
+    gate: GateSettings | None = None
+    """The settings of the workspace's gate; None: it has no gate."""
 
 
 class Edit(_Record, frozen=True, kw_only=True):
@@ -100,6 +110,8 @@ class Terms(_Record, frozen=True, kw_only=True):
     budget: Budget = Budget()
     is_last_round: bool = False
     """The task can't be done again: instead of `rework` the strategy after it is tried."""
+    is_gated: bool = False
+    """If the workspace has a gate, the proposal joins its queue instead of landing unchecked."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):
@@ -139,6 +151,10 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The whole commit message, whose title is `summary`. Empty: the message is made of role and summary."""
     taken_from: str = ""
     """The ref or result branch whose tip `commit` was."""
+    dequeues: int = NOT_QUEUED
+    """The offset of the queued record that the gate proposes again: with a stamp to land it, and without one
+    because it no longer fits the head."""
+    stamp: Stamp | None = None
 
 
 class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Unmerged"):
@@ -171,7 +187,7 @@ class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """All tasks of the job: their rounds are forgotten."""
 
 
-ProposalPayload = WorkspaceOpened | Proposed | Unmerged | Void | Close
+ProposalPayload = WorkspaceOpened | Proposed | Unmerged | Void | Close | CheckFailed | GateRecord
 
 
 class ProposalRecord(_Record, frozen=True, kw_only=True):

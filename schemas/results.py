@@ -93,6 +93,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """What the job starts from, and why, for its user."""
     choice: WorkspaceChoice | None = None
     """The chosen workspace; None if the job names its own."""
+    has_gate: bool = False
+    """The job's workspace has a gate."""
 
 
 class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Published"):

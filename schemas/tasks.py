@@ -7,6 +7,7 @@ one snapshot of the workspace.
 import msgspec
 
 from codeconvoy.schemas.events import Tried
+from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, StrategyOverride
 from codeconvoy.schemas.proposals import MergeTry, Terms
 
@@ -82,6 +83,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job names no workspace. `Task.workspace` is only the first candidate."""
     prepare: str | None = None
     """The job's `prepare` command, if the workspace is chosen by it."""
+    gate: GateSettings | None = None
+    """The gate that a new workspace gets; None: no gate."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):
@@ -118,6 +121,9 @@ class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
 class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PublishWork"):
     """Write all changes of the workspace to its branch."""
 
+    is_interim: bool = False
+    """The job is still running, and has landed changes through the gate."""
+
 
 class MergeWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeWork"):
     """Merge a proposal with what has landed since its snapshot."""
@@ -128,6 +134,13 @@ class MergeWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     files: tuple[str, ...]
     """The edited files that have changed since the proposal's snapshot."""
     tried: tuple[Tried, ...] = ()
+
+
+class GateWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateWork"):
+    """Run the workspace's gate until the proposal of the task's round has left the queue."""
+
+    proposal: int
+    """Offset of the queued record on `proposals`."""
 
 
 Work = (
@@ -141,6 +154,7 @@ Work = (
     | RevertWork
     | PublishWork
     | MergeWork
+    | GateWork
 )
 
 

@@ -5,6 +5,7 @@ import msgspec
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.ends import ask_to_close, give_up
+from codeconvoy.schemas.job.gate import on_late_gate
 from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, queued
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobStatus, MergeBegun, TaskDelayed, TaskDispatched
@@ -55,6 +56,9 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
     step.change(passed=max(job.passed, state.deadline))
     if state.status is TaskStatus.MERGING:
         _on_late_merge(step, state)
+        return
+    if state.status is TaskStatus.QUEUED:
+        on_late_gate(step, state)
         return
     is_dispatched, role = state.status is TaskStatus.DISPATCHED, state.task.role
     if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
@@ -131,6 +135,8 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
     if state is None or step.job.is_closed:
         return
     if state.merge is not None and fact.merge.number <= state.merge.merge.number:
+        return
+    if state.queued is not None and fact.merge.number <= state.queued.merges:
         return
     proposed_at = state.proposed_at if state.merge is not None else timestamp
     begun = step.move(

@@ -40,7 +40,7 @@ def end_if_over(step: Step) -> None:
         if job.close_deadline == NEVER:
             step.change(status=JobStatus.ENDING, closes=job.closes + 1, close_deadline=step.no_deadline_yet)
             ask_to_close(step)
-    elif job.ends_as is None and step.spec.check and not _has_begun(step, "check"):
+    elif job.ends_as is None and _needs_check(step) and not _has_begun(step, "check"):
         work = CheckWork(command=step.spec.check, prepare=step.spec.prepare)
         step.send_to_service(_task_id(step, "check"), work)
     else:
@@ -50,6 +50,11 @@ def end_if_over(step: Step) -> None:
             step.send_to_service(_task_id(step, "publish"), PublishWork())
         else:
             _finish(step)
+
+
+def _needs_check(step: Step) -> bool:
+    """Whether the job ends with a check. A gate's branch gets no change without one."""
+    return bool(step.spec.check or (step.job.has_gate and step.tally.changes))
 
 
 def _task_id(step: Step, kind: str) -> str:
@@ -148,7 +153,7 @@ def _finish(step: Step) -> None:
     job = step.job
     assert job.ends_as is not None, "finished once the end is decided"
     published, status, reason = job.published, job.ends_as, job.reason
-    if published is None and job.imported is not None:
+    if job.imported is not None and step.tasks[_task_id(step, "publish")].status is not TaskStatus.DONE:
         why = step.tasks[_task_id(step, "publish")].reason
         status, reason = JobStatus.FAILED, f"{reason}; not published: {why}"[: 2 * MAX_END_CHARS]
     finished = JobFinished(

@@ -21,6 +21,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_close_answered
+from codeconvoy.schemas.job.gate import check_feedback, on_queued, publish_landed
 from codeconvoy.schemas.job.parallel import limit_agents
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight, on_submitted
 from codeconvoy.schemas.job.preflight import is_preflight
@@ -43,6 +44,7 @@ from codeconvoy.schemas.job_facts import (
     JobStatus,
     JobSubmitted,
     MergeBegun,
+    Queued,
     RoundAnswered,
     TaskDelayed,
     TaskDispatched,
@@ -75,6 +77,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     elif job.spec is not None:
         _on_fact(step, payload, fact.timestamp)
         limit_agents(step)
+        publish_landed(step)
         end_if_over(step)
     reply(step)
     return step.finish(facts=job.facts + 1, updated_at=updated_at)
@@ -86,6 +89,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_dispatched(step, payload)
         case MergeBegun():
             on_merge_begun(step, payload, timestamp)
+        case Queued() if (state := current(step, payload.task_id, payload.round)) is not None:
+            on_queued(step, state, payload)
         case RoundAnswered():
             _on_answered(step, payload)
         case DeadlinePassed():
@@ -130,6 +135,8 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
         state = msgspec.structs.replace(state, former=former)
     if has_landed:
         _on_landed(step, state, fact)
+    elif answer.check_output:
+        _on_check_failed(step, state, answer)
     else:
         _on_not_landed(step, state, answer)
 
@@ -168,6 +175,9 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         is_first_test = isinstance(work, TestWork) and not state.changed
         step.count(changes=1, tests_written=is_first_test)
         state = msgspec.structs.replace(state, changed=tuple(dict.fromkeys(state.changed + changed)))
+    if state.task.terms.is_gated and (changed or state.queued is not None):
+        step.change(is_publish_due=True)
+        step.count(conflicts=fact.merged_by is not None and state.merge is None)  # the gate has merged it
     for strategy in (state.strategy, fact.merged_by):
         if strategy is not None:
             _count_strategy(step, strategy, is_resolved=True)
@@ -219,6 +229,18 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
         case _:
             pass
     advance(step, state.unit)
+
+
+def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
+    """Have the author mend a proposal that breaks the check. That costs a round."""
+    step.count(failed_checks=1)
+    feedback = check_feedback(answer)
+    if step.can_retry(state):
+        step.send_again(state, feedback)
+    elif state.strategy is Strategy.HUMAN and step.job.ends_as is None:
+        step.ask_person(state, feedback)
+    else:
+        _fail(step, state, feedback)
 
 
 def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:

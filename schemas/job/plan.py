@@ -8,6 +8,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.preflight import start_preflight
 from codeconvoy.schemas.job.replies import refuse
 from codeconvoy.schemas.job.stages import start_units
@@ -29,6 +30,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
     step.change(
         spec=spec, submitted_at=timestamp, has_preflight=fact.has_preflight, deadline=step.no_deadline_yet
     )
+    step.change(wants_gate=fact.may_use_gate and wants_gate(spec))
     _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
 
 
@@ -73,6 +75,7 @@ def _import(
         test_directory=spec.test_directory if tests else "",
         chooses_workspace=chooses_workspace,
         prepare=spec.prepare if chooses_workspace else None,
+        gate=gate_settings(step),
     )
     ordinal = int(step.job.imported is not None)
     step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)

@@ -17,7 +17,7 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import Trouble
-from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Submission
+from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
@@ -42,6 +42,8 @@ class TaskStatus(StrEnum):
     """Not dispatched yet, because as many agents are working as the job allows."""
     MERGING = "merging"
     """Files that it edits have changed since its snapshot: a worker merges its proposal."""
+    QUEUED = "queued"
+    """Its proposal waits for the gate's check."""
     LAST_CALL = "last_call"
     """Its deadline has passed. A result that is stored already is still taken."""
     HUMAN = "human"
@@ -64,6 +66,7 @@ class Happening(StrEnum):
     HOLD = "agents are limited"
     START = "an agent is free"
     CONFLICT = "merge begun"
+    ENQUEUE = "proposal queued"
     LATE = "deadline passed"
     GIVE_UP = "job gives up"
     LANDED = "landed"
@@ -89,6 +92,13 @@ TRANSITIONS: Mapping[tuple[TaskStatus, Happening], TaskStatus] = {
     (TaskStatus.DISPATCHED, Happening.CONFLICT): TaskStatus.MERGING,
     (TaskStatus.MERGING, Happening.CONFLICT): TaskStatus.MERGING,
     (TaskStatus.LAST_CALL, Happening.CONFLICT): TaskStatus.MERGING,
+    (TaskStatus.QUEUED, Happening.CONFLICT): TaskStatus.MERGING,
+    (TaskStatus.DISPATCHED, Happening.ENQUEUE): TaskStatus.QUEUED,
+    (TaskStatus.MERGING, Happening.ENQUEUE): TaskStatus.QUEUED,
+    (TaskStatus.QUEUED, Happening.ENQUEUE): TaskStatus.QUEUED,
+    (TaskStatus.LAST_CALL, Happening.ENQUEUE): TaskStatus.QUEUED,
+    (TaskStatus.HUMAN, Happening.ENQUEUE): TaskStatus.QUEUED,
+    (TaskStatus.QUEUED, Happening.LATE): TaskStatus.QUEUED,
     (TaskStatus.DISPATCHED, Happening.LATE): TaskStatus.LAST_CALL,
     (TaskStatus.MERGING, Happening.LATE): TaskStatus.MERGING,
     (TaskStatus.LAST_CALL, Happening.LATE): TaskStatus.VOIDED,
@@ -147,7 +157,7 @@ class TaskState(_State, frozen=True, kw_only=True):
     is_delayed: bool = False
     """A worker has begun that merge, and can't make it now."""
     reminders: int = 0
-    """Deadlines that have passed while that merge was waited for."""
+    """Deadlines that have passed while that merge, or the gate, was waited for."""
     proposed_at: int = 0
     """When the proposal was made that is being merged, in milliseconds since the epoch. For people."""
     strategy: Strategy | None = None
@@ -167,6 +177,8 @@ class TaskState(_State, frozen=True, kw_only=True):
     """What has kept it from being done, the latest at the end."""
     reason: str = ""
     """Why its latest round was given up, or did not land."""
+    queued: Queued | None = None
+    """The latest time that a proposal of this round has joined the gate's queue."""
 
     @property
     def waits_for_person(self) -> bool:
@@ -231,6 +243,8 @@ class Tally(_State, frozen=True, kw_only=True):
     """Reviews and tests that were repeated, since their file had changed."""
     reworks: int = 0
     """Rounds after the first."""
+    failed_checks: int = 0
+    """Proposals that the gate has sent back."""
 
 
 class JobState(_State, frozen=True, kw_only=True):
@@ -291,11 +305,27 @@ class JobState(_State, frozen=True, kw_only=True):
     """The W3C `traceparent` of its submission. No rule of the fold looks at it."""
     is_cancel_requested: bool = False
     """Also set if its end was decided before. For the git worker: no rule of the fold looks at it."""
+    wants_gate: bool = False
+    """The job's proposals go through the gate, if its workspace has one."""
+    publishing: str = ""
+    """The id of the latest task that publishes while the job runs."""
+    is_publish_due: bool = False
+    """A change has landed through the gate since that task was dispatched."""
 
     @property
     def ended(self) -> bool:
         """Whether nothing that comes later changes the job."""
         return self.status.ended
+
+    @property
+    def has_gate(self) -> bool:
+        """Whether the job's workspace has a gate."""
+        return self.imported is not None and self.imported.has_gate
+
+    @property
+    def is_gated(self) -> bool:
+        """Whether the job's proposals go through a gate."""
+        return self.wants_gate and self.has_gate
 
     @property
     def own_deadline(self) -> int:

@@ -176,6 +176,7 @@ class Step:
             goal=goal,
             deadline_seconds=spec.round_seconds,
             budget=spec.budget,
+            is_gated=self.job.is_gated and not path,
         )
         task = Task(
             task_id=task_id,
@@ -231,7 +232,7 @@ class Step:
         task = msgspec.structs.replace(
             task, round=task.round + 1, after=self.job.change, former=state.former, work=work
         )
-        return self._with_last_round(msgspec.structs.replace(state, task=task))
+        return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None))
 
     def _with_last_round(self, state: TaskState) -> TaskState:
         """The task, with terms that name its last round."""

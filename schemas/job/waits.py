@@ -71,7 +71,7 @@ def _patience(spec: JobSpec, state: TaskState) -> int:
     match state.status:
         case TaskStatus.DISPATCHED:
             return spec.round_seconds + GRACE_SECONDS
-        case TaskStatus.MERGING:
+        case TaskStatus.MERGING | TaskStatus.QUEUED:
             return (spec.round_seconds + GRACE_SECONDS) << min(state.reminders, MAX_DOUBLINGS)
         case TaskStatus.HUMAN:
             return spec.human.deadline_seconds

@@ -38,8 +38,11 @@ class Kind:
     """The work continues an author's round, so it waits out every outage instead of wasting that round."""
     waits_for: tuple[str, ...] = ()
     """Services of git whose outage delays the task. Other outages of git or the sandbox end its round."""
-    failure: type[Void | Unmerged] = Void
-    """The record that reports a failure."""
+    failure: type[Void | Unmerged] | None = Void
+    """The record that reports a failure. None: a failure must not end the round, so the work is repeated."""
+    is_shared: bool = False
+    """The work serves all rounds of its workspace, in one lane. It writes its own records, and neither the
+    deadline nor the answer of its round stops it."""
 
 
 _KINDS: Mapping[type[tasks.Work], Kind] = {
@@ -52,6 +55,7 @@ _KINDS: Mapping[type[tasks.Work], Kind] = {
         results.Checked, RUNNER_ROLE, is_stored=True, is_essential=True, follows_close=True
     ),
     tasks.MergeWork: Kind(results.Worked, MERGE_ROLE, continues_round=True, failure=Unmerged),
+    tasks.GateWork: Kind(results.Worked, RUNNER_ROLE, continues_round=True, failure=None, is_shared=True),
     tasks.ImportWork: Kind(results.Imported, GIT_ROLE, is_essential=True),
     tasks.RevertWork: Kind(results.Worked, GIT_ROLE, extra_rounds=3),
     tasks.PublishWork: Kind(
@@ -71,6 +75,8 @@ def kind_of(work: tasks.Work) -> Kind:
     match work:
         case tasks.CheckWork(is_preflight=True):
             return replace(kind, follows_close=False)
+        case tasks.PublishWork(is_interim=True):  # the job publishes again at its end
+            return replace(kind, follows_close=False, survives_cancel=False, extra_rounds=0, waits_for=())
         case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.SEMANTIC:
             return replace(kind, is_stored=True)
         case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.LAST_WRITER_WINS:
@@ -80,4 +86,6 @@ def kind_of(work: tasks.Work) -> Kind:
 
 def lane_of(task: tasks.Task) -> str:
     """Return the record key of a task. Tasks with one key run one after the other."""
+    if _KINDS[type(task.work)].is_shared:
+        return task.workspace
     return file_key(task.workspace, task.path) if task.path else task.task_id

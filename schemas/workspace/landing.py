@@ -11,6 +11,8 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
 5. Otherwise it is merged by the first of its strategies, in a worker; its merged form is a proposal for the
    same round. The next strategy is tried if that fails, or comes too late five times in a row. If the next
    one is a rework, or none is left, the proposal is sent back. In a task's last round a rework is skipped.
+6. With a gate, a proposal joins the queue instead of landing by rule 4. The gate's worker takes it out again:
+   with a stamp it lands in its turn, without one rules 3 to 5 apply again, and `CheckFailed` sends it back.
 """
 
 from collections.abc import Iterable, Iterator
@@ -21,11 +23,13 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Tried
-from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
+from codeconvoy.schemas.gate_records import CheckFailed, GateRecord
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import (
     IN_GIT,
+    NOT_QUEUED,
     Close,
     Edit,
     MergeTry,
@@ -37,6 +41,7 @@ from codeconvoy.schemas.proposals import (
     WorkspaceOpened,
 )
 from codeconvoy.schemas.results import Checked, Published, Reviewed, Tested
+from codeconvoy.schemas.workspace import gate
 from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, folded, levels
 from codeconvoy.schemas.workspace.proposal_checks import check_proposal
 from codeconvoy.schemas.workspace.state import (
@@ -45,15 +50,20 @@ from codeconvoy.schemas.workspace.state import (
     Conflict,
     File,
     JobEnd,
+    QueueEntry,
     Round,
     Workspace,
 )
 
 MAX_OVERTAKEN = 5
+MAX_MERGES = 20
+"""Tries to merge in one round, after which a proposal that returns from the queue is not merged again."""
+MAX_CHECK_OUTPUT_CHARS = 10_000
 IN_WORKERS = frozenset(
     {Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.SEMANTIC, Strategy.LAST_WRITER_WINS}
 )
 """Strategies that a merge worker carries out. The others need the author or a person."""
+_NO_TRY = MergeTry(strategy=Strategy.THREE_WAY, number=0)
 
 
 class Changed(NamedTuple):
@@ -75,6 +85,8 @@ class Verdict(NamedTuple):
     """The merge that is to be made now; with an answer, the conflict of the round that this ended."""
     is_repeat: bool = False
     """The record is late or repeated, and has changed nothing."""
+    queued: Round | None = None
+    """The record's round, if its proposal waits in the gate's queue."""
 
 
 IGNORED = Verdict(is_repeat=True)
@@ -91,6 +103,8 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
     payload = record.payload
     if isinstance(payload, WorkspaceOpened):
         return _open(workspace, payload)
+    if isinstance(payload, GateRecord):
+        return gate.on_record(workspace, payload, record.timestamp), Verdict()
     end = workspace.job(record.job_id)
     if end.answer is not None:
         return _on_closed_job(workspace, payload, end.answer)
@@ -103,9 +117,25 @@ def fold(workspace: Workspace, record: ProposalRecord, offset: int) -> tuple[Wor
         known = Round(job_id=record.job_id, number=record.round)
     if known.answer is not None:
         return workspace, Verdict(known.answer, is_repeat=True)
+    return _on_open_round(workspace, record, known, payload, offset)
+
+
+def _on_open_round(
+    workspace: Workspace,
+    record: ProposalRecord,
+    known: Round,
+    payload: Void | CheckFailed | Unmerged | Proposed,
+    offset: int,
+) -> tuple[Workspace, Verdict]:
     match payload:
         case Void():
             return _settle(workspace, record, known, _void(workspace, payload))
+        case CheckFailed():
+            return _on_check_failed(workspace, record, known, payload)
+        case Proposed() if payload.dequeues != NOT_QUEUED or payload.stamp is not None:
+            return _on_dequeued(workspace, record, known, payload, offset)
+        case _ if known.queued != NOT_QUEUED:
+            return workspace, Verdict(queued=known, is_repeat=True)
         case Unmerged():
             return _on_unmerged(workspace, record, known, payload)
         case Proposed():
@@ -179,9 +209,24 @@ def _settle(
     workspace: Workspace, record: ProposalRecord, known: Round, answer: Answer
 ) -> tuple[Workspace, Verdict]:
     """Give a round its final answer."""
-    settled = msgspec.structs.replace(known, answer=answer, conflict=None)
-    rounds = workspace.rounds.updated({record.task_id: settled})
-    return msgspec.structs.replace(workspace, rounds=rounds), Verdict(answer, conflict=known.conflict)
+    settled = msgspec.structs.replace(known, answer=answer, conflict=None, queued=NOT_QUEUED)
+    return _put_round(workspace, record, settled), Verdict(answer, conflict=known.conflict)
+
+
+def _put_round(workspace: Workspace, record: ProposalRecord, round_: Round) -> Workspace:
+    """Replace a task's round, and its entry in the gate's queue."""
+    state = gate.dequeue(workspace.gate, (record.task_id,))
+    if round_.queued != NOT_QUEUED:
+        entry = QueueEntry(
+            job_id=record.job_id,
+            task_id=record.task_id,
+            round=record.round,
+            proposal=round_.queued,
+            since=record.timestamp,
+        )
+        state = gate.enqueue(state, entry)
+    rounds = workspace.rounds.updated({record.task_id: round_})
+    return msgspec.structs.replace(workspace, rounds=rounds, gate=state)
 
 
 # Proposals ----------------------------------------------------------------------------------------
@@ -198,10 +243,10 @@ def _on_proposed(
             reason = f"changed since snapshot {proposed.snapshot}: {', '.join(stale[:5])}"
             sent_back = _answer(workspace, AnswerKind.SENT_BACK, reason)
             return _settle(workspace, record, known, msgspec.structs.replace(sent_back, stale=stale))
-        if all(_fits(workspace, edit) for edit in proposed.edits) or _may_overwrite(
-            workspace, known, proposed
-        ):
-            return _land(workspace, record, known, proposed, offset)
+        if not needs_merge(workspace, known, proposed):
+            return _accept(workspace, record, known, proposed, offset)
+        if proposed.dequeues != NOT_QUEUED:
+            return _merge_again(workspace, record, known, proposed)
         return _on_conflict(workspace, record, known, proposed, offset)
     except BadInput as bad:
         return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(bad)))
@@ -214,6 +259,16 @@ def _stale_reads(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
     return tuple(path for path, snapshot in reads if workspace.file(path).change > snapshot)
 
 
+def needs_merge(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
+    """Whether a proposal edits files that have changed since, and may not overwrite them."""
+    return bool(moved_files(workspace, proposed)) and not _may_overwrite(workspace, known, proposed)
+
+
+def moved_files(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
+    """Return the files that a proposal edits and that others have changed since."""
+    return tuple(edit.path for edit in proposed.edits if not _fits(workspace, edit))
+
+
 def _fits(workspace: Workspace, edit: Edit) -> bool:
     """Whether the file holds what the author found there, or made of it."""
     return workspace.file(edit.path).entry in (edit.base, edit.result)
@@ -223,13 +278,39 @@ def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bo
     """Whether the proposal lands over whatever has changed."""
     merge, conflict = proposed.merge, known.conflict
     if merge is None:
-        return _strategies(workspace, proposed)[:1] == (Strategy.LAST_WRITER_WINS,)
+        return strategies_of(workspace, proposed)[:1] == (Strategy.LAST_WRITER_WINS,)
     if merge.strategy is not Strategy.LAST_WRITER_WINS:
         return False
     if conflict is None:  # so a person's deadline has passed, and the default decides
         return True
     # More files may have changed since the conflict began, and not all may be overwritten.
-    return merge == conflict.merge and merge.strategy in _strategies(workspace, proposed)
+    return merge == conflict.merge and merge.strategy in strategies_of(workspace, proposed)
+
+
+def _accept(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
+) -> tuple[Workspace, Verdict]:
+    """Land a proposal that fits the head, or queue it for the gate.
+
+    Raises:
+        BadInput: the name of a new file is taken.
+    """
+    is_gated = proposed.terms.is_gated and _has_gate(workspace) and not proposed.commit
+    if not is_gated or proposed.stamp is not None or not (changed := _changed(workspace, proposed)):
+        return _land(workspace, record, known, proposed, offset)
+    _update_names(Draft(workspace.names), changed, is_in_git=False)
+    if known.queued != NOT_QUEUED:  # the gate has found a conflict with an earlier head
+        return workspace, IGNORED
+    queued = msgspec.structs.replace(known, queued=offset)
+    return _put_round(workspace, record, queued), Verdict(queued=queued)
+
+
+def _changed(workspace: Workspace, proposed: Proposed) -> tuple[Changed, ...]:
+    return tuple(
+        Changed(edit.path, now, edit.result)
+        for edit in proposed.edits
+        if (now := workspace.file(edit.path).entry) != edit.result
+    )
 
 
 def _land(
@@ -240,11 +321,7 @@ def _land(
     Raises:
         BadInput: the name of a new file is taken.
     """
-    changed = tuple(
-        Changed(edit.path, now, edit.result)
-        for edit in proposed.edits
-        if (now := workspace.file(edit.path).entry) != edit.result
-    )
+    changed = _changed(workspace, proposed)
     number = workspace.changes + bool(changed)
     names, files = Draft(workspace.names), Draft(workspace.files)
     _update_names(names, changed, is_in_git=bool(proposed.commit))
@@ -264,6 +341,7 @@ def _land(
         names=names.frozen(),
         files=files.frozen(),
         published=_latest_publication(workspace, proposed),
+        gate=gate.after_landing(workspace.gate, proposed.stamp, number) if proposed.stamp else workspace.gate,
     )
     answer = Answer(kind=AnswerKind.LANDED, change=number, stale=_stale_reads(workspace, proposed))
     settled, verdict = _settle(landed, record, known, answer)
@@ -302,6 +380,53 @@ def _contents(proposed: Proposed, offset: int) -> Iterator[tuple[str, str, int]]
         yield carried.path, blob_id(carried.content), offset
 
 
+# Proposals that leave the gate's queue -----------------------------------------------------------
+
+
+def _has_gate(workspace: Workspace) -> bool:
+    return workspace.base is not None and workspace.base.gate is not None
+
+
+def _on_dequeued(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
+) -> tuple[Workspace, Verdict]:
+    """Decide a queued proposal that the gate proposes again. A record out of turn changes nothing."""
+    if known.queued == NOT_QUEUED or proposed.dequeues != known.queued:
+        return workspace, IGNORED
+    if proposed.stamp is not None and not gate.is_in_turn(workspace.gate, proposed.stamp, workspace.changes):
+        return workspace, IGNORED
+    return _on_proposed(workspace, record, known, proposed, offset)
+
+
+def _on_check_failed(
+    workspace: Workspace, record: ProposalRecord, known: Round, failed: CheckFailed
+) -> tuple[Workspace, Verdict]:
+    if known.queued == NOT_QUEUED or (failed.proposal, failed.head) != (known.queued, workspace.changes):
+        return workspace, IGNORED
+    output = last_lines(failed.output, MAX_CHECK_OUTPUT_CHARS) or "no output"
+    answer = _answer(workspace, AnswerKind.SENT_BACK, f"the check fails with it on snapshot {failed.head}")
+    merged = msgspec.structs.replace(known, conflict=None)
+    return _settle(workspace, record, merged, msgspec.structs.replace(answer, check_output=output))
+
+
+def _merge_again(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed
+) -> tuple[Workspace, Verdict]:
+    """Return a queued proposal to its strategies, because it conflicts with changes that have passed it."""
+    earlier, strategies = known.conflict, strategies_of(workspace, proposed)
+    if earlier is not None and earlier.merge.number >= MAX_MERGES:
+        strategies = tuple(one for one in strategies if one not in IN_WORKERS)
+    conflict = Conflict(
+        proposal=earlier.proposal if earlier else known.queued,
+        merge=earlier.merge if earlier else _NO_TRY,
+        files=moved_files(workspace, proposed),
+        next=strategies,
+        terms=proposed.terms,
+    )
+    dequeued = msgspec.structs.replace(known, conflict=conflict, queued=NOT_QUEUED)
+    return _try_next(workspace, record, dequeued, conflict)
+
+
 # Conflicts ----------------------------------------------------------------------------------------
 
 
@@ -310,16 +435,15 @@ def _on_conflict(
 ) -> tuple[Workspace, Verdict]:
     """Start or repeat the merge of a proposal that does not fit the head."""
     conflict = known.conflict
-    moved = tuple(edit.path for edit in proposed.edits if not _fits(workspace, edit))
+    moved = moved_files(workspace, proposed)
     if proposed.merge is None:
         if conflict is not None:  # a repeated proposal dispatches its merge again
             return workspace, Verdict(conflict=conflict, is_repeat=True)
-        first = MergeTry(strategy=Strategy.THREE_WAY, number=0)
         conflict = Conflict(
             proposal=offset,
-            merge=first,
+            merge=_NO_TRY,
             files=moved,
-            next=_strategies(workspace, proposed),
+            next=strategies_of(workspace, proposed),
             terms=proposed.terms,
         )
         return _try_next(workspace, record, known, conflict)
@@ -327,7 +451,7 @@ def _on_conflict(
         return workspace, IGNORED
     if proposed.merge.strategy is Strategy.LAST_WRITER_WINS:
         tried = {one.strategy for one in conflict.tried}
-        left = tuple(one for one in _strategies(workspace, proposed) if one not in tried)
+        left = tuple(one for one in strategies_of(workspace, proposed) if one not in tried)
         reason = f"may not replace what has changed meanwhile: {', '.join(moved[:5])}"
         after = msgspec.structs.replace(conflict, files=moved, next=left)
         return _fail_strategy(workspace, record, known, after, reason)
@@ -341,7 +465,7 @@ def _on_conflict(
     return _start_merge(workspace, record, known, again, conflict.merge.strategy)
 
 
-def _strategies(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, ...]:
+def strategies_of(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, ...]:
     """Return the strategies of the first conflicting file that has its own, or else the proposal's.
 
     A strategy decides the whole proposal. So if some files may be overwritten, the file counts that allows it
@@ -402,8 +526,8 @@ def _start_merge(
 ) -> tuple[Workspace, Verdict]:
     merge = MergeTry(strategy=strategy, number=conflict.merge.number + 1)
     tried = msgspec.structs.replace(conflict, merge=merge, after=workspace.changes)
-    rounds = workspace.rounds.updated({record.task_id: msgspec.structs.replace(known, conflict=tried)})
-    return msgspec.structs.replace(workspace, rounds=rounds), Verdict(conflict=tried)
+    merging = msgspec.structs.replace(known, conflict=tried)
+    return _put_round(workspace, record, merging), Verdict(conflict=tried)
 
 
 # Workspaces and jobs ------------------------------------------------------------------------------
@@ -431,6 +555,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
         prepare=opened.prepare,
         directory=opened.directory,
         follows=opened.follows,
+        gate=opened.gate,
     )
     after = msgspec.structs.replace(workspace, base=base, names=names.frozen(), files=files.frozen())
     return after, Verdict(None if base.missing else _answer(after, AnswerKind.LANDED, ""))
@@ -452,4 +577,5 @@ def _close(workspace: Workspace, job_id: str, close: Close, end: JobEnd) -> tupl
     jobs = workspace.jobs.updated({job_id: JobEnd(number=close.number, answer=answer)})
     own = (task for task in close.tasks if task in workspace.rounds)
     rounds = workspace.rounds.updated({t: None for t in own if workspace.round(t).job_id == job_id})
-    return msgspec.structs.replace(workspace, jobs=jobs, rounds=rounds), Verdict(answer)
+    left = gate.dequeue(workspace.gate, {one.task_id for one in workspace.gate.queue if one.job_id == job_id})
+    return msgspec.structs.replace(workspace, jobs=jobs, rounds=rounds, gate=left), Verdict(answer)

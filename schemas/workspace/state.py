@@ -4,8 +4,9 @@ import msgspec
 
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.events import Entry, Strategy, Tried
+from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.persistent_map import PersistentMap
-from codeconvoy.schemas.proposals import IN_GIT, MergeTry, Terms
+from codeconvoy.schemas.proposals import IN_GIT, NOT_QUEUED, MergeTry, Terms
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.path_names import Spelling
 
@@ -53,6 +54,8 @@ class Round(_State, frozen=True, kw_only=True):
     number: int
     answer: Answer | None = None
     conflict: Conflict | None = None
+    queued: int = NOT_QUEUED
+    """The offset of the round's proposal while it is in the gate's queue. A `conflict` is merged by then."""
 
 
 class JobEnd(_State, frozen=True, kw_only=True):
@@ -80,8 +83,61 @@ class Base(_State, frozen=True, kw_only=True):
     """The directory in which that job runs its commands."""
     follows: str = ""
     """The workspace that this one replaces, for jobs that name none."""
+    gate: GateSettings | None = None
+    """The settings of the workspace's gate; None: it has no gate."""
 
 
+class QueueEntry(_State, frozen=True, kw_only=True):
+    """A proposal that waits for the gate."""
+
+    job_id: str
+    task_id: str
+    round: int
+    proposal: int
+    """The offset of the proposal on `proposals`."""
+    since: int
+    """The timestamp of that record, in milliseconds since the epoch. Information only."""
+
+
+class Turn(_State, frozen=True, kw_only=True):
+    """The proposal that may continue a batch, and the head on which it may land."""
+
+    batch: str
+    position: int
+    head: int
+
+
+class RunningCheck(_State, frozen=True, kw_only=True):
+    """A run of the check that has begun and not ended: see `CheckBegun`."""
+
+    run_id: str
+    head: int
+    tasks: tuple[str, ...]
+    since: int
+    """Milliseconds since the epoch."""
+    step: str = ""
+
+
+class GateState(_State, frozen=True, kw_only=True):
+    """The queue of a workspace's gate, and the results of its checks."""
+
+    queue: tuple[QueueEntry, ...] = ()
+    """The oldest proposal comes first."""
+    turn: Turn | None = None
+    green: int | None = None
+    """The last change whose snapshot has passed the check; None: none has."""
+    red: int | None = None
+    """The last change whose snapshot has failed the check, unless that or a later one has passed since."""
+    red_output: str = ""
+    """The end of that check's output."""
+    running: tuple[RunningCheck, ...] = ()
+    runs: int = 0
+    """The number of runs that have ended."""
+    flaky: int = 0
+    """The number of trees that have passed after failing."""
+
+
+NEW_GATE = GateState()
 NO_FILE = File(entry=None, change=0)
 NO_ROUND = Round(job_id="", number=0)
 OPEN = JobEnd(number=0)
@@ -104,6 +160,7 @@ class Workspace(_State, frozen=True, kw_only=True):
     """The jobs that have asked to close, by id."""
     published: Published | None = None
     """The latest known publication. The branch may be ahead of it."""
+    gate: GateState = NEW_GATE
 
     def file(self, path: str) -> File:
         """Return the current version of a path."""

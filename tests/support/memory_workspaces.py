@@ -11,9 +11,10 @@ import msgspec
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed, StoredResult
-from codeconvoy.schemas.workspace.landing import Verdict, fold
+from codeconvoy.schemas.workspace.landing import Needs, Verdict, fold
 from codeconvoy.schemas.workspace.state import Round, Workspace
 from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.projection import workspace_fields
 from codeconvoy.workers.projection.projector import change_of
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Snapshot, WorkspaceView
 
@@ -100,7 +101,7 @@ class MemoryWorkspaces:
 
     async def view(self, workspace: str) -> WorkspaceView | None:
         now = self.workspace
-        return WorkspaceView(now.name, now.base, now.changes, now.published) if now.base else None
+        return WorkspaceView(now.name, now.base, now.changes, now.published, now.gate) if now.base else None
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
         assert after <= self.workspace.changes
@@ -128,6 +129,15 @@ class MemoryWorkspaces:
 
     async def round(self, workspace: str, task_id: str) -> Round:
         return self.workspace.round(task_id)
+
+    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+        fields = workspace_fields.dump(None, self.workspace)
+
+        async def read(names: Sequence[str]) -> Sequence[bytes | None]:
+            return [fields.get(name) for name in names]
+
+        loaded = await workspace_fields.load({workspace.name: (workspace, [needs])}, read)
+        return loaded.get(workspace.name, workspace)
 
     async def has_ended(self, workspace: str, job_id: str) -> bool:
         return self.workspace.job(job_id).answer is not None

@@ -4,9 +4,17 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.gate_records import CheckFailed
 from codeconvoy.schemas.job.state import merge_role
-from codeconvoy.schemas.job_facts import CloseAnswered, FactPayload, JobFact, MergeBegun, RoundAnswered
-from codeconvoy.schemas.proposals import Close, ProposalRecord, Proposed, WorkspaceOpened
+from codeconvoy.schemas.job_facts import (
+    CloseAnswered,
+    FactPayload,
+    JobFact,
+    MergeBegun,
+    Queued,
+    RoundAnswered,
+)
+from codeconvoy.schemas.proposals import NOT_QUEUED, Close, ProposalRecord, Proposed, WorkspaceOpened
 from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
 
@@ -36,6 +44,10 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
     if answer is not None:
         fact_id = ids.answer_id(job_id, "round", task_id, round_)
         return _fact(record, fact_id, _round_answered(record, verdict, offset))
+    if (waiting := verdict.queued) is not None:
+        merges = waiting.conflict.merge.number if waiting.conflict else 0
+        queued = Queued(task_id=task_id, round=round_, proposal=waiting.queued, merges=merges)
+        return _fact(record, ids.answer_id(job_id, "queue", task_id, round_, waiting.queued), queued)
     if conflict is None:
         return None
     fact_id = ids.answer_id(job_id, "merge", task_id, round_, conflict.merge.number)
@@ -89,12 +101,15 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
     has_landed = answer.kind is AnswerKind.LANDED
     if conflict is not None and not has_landed:
         answered = msgspec.structs.replace(answered, proposal=conflict.proposal)
+    if isinstance(proposed, CheckFailed) and answer.check_output:
+        answered = msgspec.structs.replace(answered, proposal=proposed.proposal)
     if verdict.is_repeat or not isinstance(proposed, Proposed):
         return answered
+    own = offset if proposed.dequeues == NOT_QUEUED else proposed.dequeues
     return msgspec.structs.replace(
         answered,
         result=proposed.result,
-        proposal=offset if has_landed or conflict is None else conflict.proposal,
+        proposal=offset if has_landed else conflict.proposal if conflict else own,
         changed=tuple(changed.path for changed in verdict.changed[:MAX_FILES]),
         merged_by=proposed.merge.strategy if proposed.merge and has_landed else None,
         agent_id=proposed.agent_id,

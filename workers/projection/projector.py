@@ -141,6 +141,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         merged_by=proposed.merge.strategy if proposed.merge else None,
         files=verdict.changed,
         message=proposed.message,
+        stamp=proposed.stamp,
     )
 
 

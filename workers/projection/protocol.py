@@ -12,11 +12,12 @@ import msgspec
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
+from codeconvoy.schemas.gate_records import Stamp
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, StoredResult
 from codeconvoy.schemas.results import Imported, Published
-from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.schemas.workspace.state import Base, Round
+from codeconvoy.schemas.workspace.landing import Changed, Needs
+from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +68,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The whole commit message, if the proposal has one."""
     taken_from: str = ""
     """The ref or result branch whose tip `commit` was."""
+    stamp: Stamp | None = None
+    """The change's place in a batch; None if it has not gone through a gate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +82,7 @@ class WorkspaceView:
     """The number of the last change."""
     published: Published | None = None
     """What the branch holds at least."""
+    gate: GateState = NEW_GATE
 
 
 class Workspaces(Protocol):
@@ -138,6 +142,10 @@ class Workspaces(Protocol):
 
     async def round(self, workspace: str, task_id: str) -> Round:
         """The latest round of a task that `proposals` knows, with its answer if it has one."""
+        ...
+
+    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+        """Add the parts that a workspace's state lacks for folding a record, as they are now."""
         ...
 
     async def has_ended(self, workspace: str, job_id: str) -> bool:

@@ -1,6 +1,6 @@
 """How a workspace lies in the hash of its partition.
 
-    w:WORKSPACE             the head: where it began, and the number of its last change
+    w:WORKSPACE             the head: where it began, the number of its last change, and its gate
     f:WORKSPACE:PATH        what a path holds
     n:WORKSPACE:NAME        the spellings of a name (see `path_names`)
     r:WORKSPACE:TASK        the latest round of a task
@@ -23,7 +23,18 @@ from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.landing import Needs, needs
 from codeconvoy.schemas.workspace.path_names import Spelling
-from codeconvoy.schemas.workspace.state import NO_FILE, NO_ROUND, OPEN, Base, File, JobEnd, Round, Workspace
+from codeconvoy.schemas.workspace.state import (
+    NEW_GATE,
+    NO_FILE,
+    NO_ROUND,
+    OPEN,
+    Base,
+    File,
+    GateState,
+    JobEnd,
+    Round,
+    Workspace,
+)
 from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.engine.fold_consumer import Wanted
 from codeconvoy.workers.store.reads import ReadFields
@@ -59,6 +70,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     base: Base | None = None
     changes: int = 0
     published: Published | None = None
+    gate: GateState = NEW_GATE
 
 
 def head_field(workspace: str) -> str:
@@ -122,8 +134,8 @@ def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
                 changes[f"{part.prefix}{after.name}:{key}"] = _pack(now)
             elif old is not None and old != part.absent:
                 changes[f"{part.prefix}{after.name}:{key}"] = None
-    head = Head(after.base, after.changes, after.published)
-    if before is None or head != Head(before.base, before.changes, before.published):
+    head = Head(after.base, after.changes, after.published, after.gate)
+    if before is None or head != Head(before.base, before.changes, before.published, before.gate):
         changes[head_field(after.name)] = _pack(head)
     return changes
 
@@ -176,7 +188,7 @@ async def load(
     for name, missing in lacking.items():
         head = head_in(next(values))
         known = wanted[name][0] or Workspace(
-            name=name, base=head.base, changes=head.changes, published=head.published
+            name=name, base=head.base, changes=head.changes, published=head.published, gate=head.gate
         )
         parts: dict[str, Any] = {}
         for part, decoder, keys in zip(_PARTS, _DECODERS, missing, strict=True):

@@ -2,13 +2,15 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.schemas.workspace.state import File, Round
+from codeconvoy.schemas.workspace.landing import Needs
+from codeconvoy.schemas.workspace.state import File, Round, Workspace
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.projection import workspace_fields as ws
 from codeconvoy.workers.projection.contents import Contents
@@ -46,7 +48,7 @@ class StoredWorkspaces(Workspaces):
         head = ws.head_in(raw)
         if head.base is None:
             return None
-        return WorkspaceView(workspace, head.base, head.changes, head.published)
+        return WorkspaceView(workspace, head.base, head.changes, head.published, head.gate)
 
     @override
     async def catch_up(self, workspace: str) -> None:
@@ -112,6 +114,11 @@ class StoredWorkspaces(Workspaces):
     async def round(self, workspace: str, task_id: str) -> Round:
         (raw,) = await self._read(workspace, [ws.round_field(workspace, task_id)])
         return ws.round_in(raw)
+
+    @override
+    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+        name = workspace.name
+        return (await ws.load({name: (workspace, [needs])}, partial(self._read, name))).get(name, workspace)
 
     @override
     async def has_ended(self, workspace: str, job_id: str) -> bool:

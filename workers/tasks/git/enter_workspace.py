@@ -8,6 +8,7 @@ import pygit2
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
+from codeconvoy.schemas.gate_records import GateConfigured
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Listed, WorkspaceOpened
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
@@ -66,6 +67,10 @@ async def enter_workspace(
     conflict = await take_in_branch(access, task, view, source, tip)
     await _take_in_ref(access, await access.view(name), source, asked.ref)
     start = _describe_start(before, work, branch, asked.ref)
+    if work.gate is not None and view.base.gate is None:
+        start += "; its workspace was opened without a gate, so the check runs only at the end"
+    elif work.gate is not None and work.gate != view.base.gate:
+        await access.writer.append(access.writer.ownerless(name, "", GateConfigured(settings=work.gate)))
     if conflict:
         start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
     return Entered(await access.view(name), start)
@@ -112,6 +117,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
             prepare=base.prepare,
             directory=base.directory,
             follows=base.follows,
+            gate=base.gate,
             files=part,
             part=number,
             parts=len(parts),

@@ -66,6 +66,7 @@ async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) ->
         skipped=tuple(SkippedFile(path=skip.path, reason=skip.reason) for skip in selection.skipped),
         start=start,
         choice=choice if work.chooses_workspace else None,
+        has_gate=view.base.gate is not None,
     )
     return Proposed(snapshot=0 if is_elsewhere else view.changes, carried=last, result=result, role=GIT_ROLE)
 
@@ -86,6 +87,7 @@ async def _enter(access: WorkspaceAccess, task: Task, work: ImportWork, source: 
         missing=0,
         prepare=work.prepare,
         directory=task.directory,
+        gate=work.gate,
     )
     await asyncio.to_thread(check_push, source, check_branch(asked.branch))
     await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))

@@ -1,0 +1,125 @@
+"""The records that a workspace's gate writes to `proposals`, and its settings."""
+
+from enum import StrEnum
+
+import msgspec
+
+
+class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Base of the gate's records: immutable, by keyword only."""
+
+
+class GateSettings(_Record, frozen=True, kw_only=True):
+    """How the gate runs the workspace's check."""
+
+    prepare: str = ""
+    """The command that installs the project's dependencies."""
+    directory: str = ""
+    """The folder in which `prepare` and the check start; empty: the top."""
+    seconds: int
+    """The time limit of one run of the check."""
+    check_report: str = ""
+    """A glob of the JUnit XML files that the check writes; empty: only its exit status counts."""
+    recheck: str = ""
+    """A command that runs the tests which are named as its arguments; empty: there is none."""
+
+
+class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateConfigured"):
+    """A later job replaces the settings of a gate, for example to correct `prepare`. The check stays."""
+
+    settings: GateSettings
+
+
+class Basis(StrEnum):
+    """Why a batch may land."""
+
+    PASSED = "passed"
+    NO_NEW_FAILURES = "no_new_failures"
+    """The head is red, and each test that fails with the batch also fails without it."""
+    UNCHECKED = "unchecked"
+    """The head is red and has no test report, so the check can't judge the batch."""
+
+
+class Stamp(_Record, frozen=True, kw_only=True):
+    """A proposal's place in a batch. It lands only there, so the tree after the batch is the checked one."""
+
+    head: int
+    """The change on which the batch was stacked."""
+    batch: str
+    """A hash of the head's number and of all edits of the batch."""
+    position: int
+    """Counts the proposals of the batch, from 1."""
+    size: int
+    basis: Basis = Basis.PASSED
+    merged: tuple[str, ...] = ()
+    """The files in which the gate has merged the proposal with the changes before it."""
+
+    @property
+    def is_green(self) -> bool:
+        """Whether the tree after this proposal is the one that has passed the check."""
+        return self.position == self.size and self.basis is Basis.PASSED
+
+
+class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckFailed"):
+    """Sends a queued proposal back, because it breaks the check. Ignored if the head has moved."""
+
+    head: int
+    proposal: int
+    """The offset of the queued record on `proposals`."""
+    output: str
+    """The end of the check's output."""
+
+
+class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):
+    """A snapshot has passed the workspace's check, or has failed it repeatedly."""
+
+    head: int
+    passed: bool
+    output: str = ""
+    """The end of the output of a failed check."""
+
+
+class CheckOutcome(StrEnum):
+    """How one run of the check has ended."""
+
+    PASSED = "passed"
+    FAILED = "failed"
+    TIMED_OUT = "timed_out"
+    NOT_STARTED = "not_started"
+    """`prepare` has failed, or a program that the check needs is missing."""
+    CANCELLED = "cancelled"
+    """The run has no result: it was no longer needed, or its worker could not go on."""
+
+
+class CheckBegun(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckBegun"):
+    """The gate starts a run of the check. Information only: no answer depends on it."""
+
+    run_id: str
+    head: int
+    tasks: tuple[str, ...] = ()
+    """The tasks whose proposals are stacked on the head, in order; empty: the head is checked alone."""
+    is_recheck: bool = False
+    """Only tests that have failed are run."""
+    step: str = ""
+    """An id that is shared by runs which start together. Runs of other steps are over."""
+
+
+class CheckEnded(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckEnded"):
+    """A run of the check has ended. Information only: no answer depends on it."""
+
+    run_id: str
+    head: int
+    tasks: tuple[str, ...] = ()
+    is_recheck: bool = False
+    outcome: CheckOutcome
+    seconds: float = 0.0
+    is_flaky: bool = False
+    """The run has passed on a tree on which an earlier one has failed."""
+    output: str = ""
+    """The end of the output of a failed run or, if `is_flaky`, of the earlier one."""
+    failed_tests: tuple[str, ...] = ()
+    """The first tests that have failed in that run, if the check writes a report."""
+
+
+GateRecord = GateConfigured | HeadChecked | CheckBegun | CheckEnded
+"""The records that are about the gate as a whole, and belong to no round."""

@@ -1,0 +1,90 @@
+"""A job's side of the gate: it asks for the check of each queued proposal, and publishes each landing."""
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Happening, TaskState
+from codeconvoy.schemas.job.step import Dispatch, Step
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
+
+
+def wants_gate(spec: JobSpec) -> bool:
+    """Whether a job's changes can be checked before they land. Per-file work is whole only at its end."""
+    is_per_file = (spec.files and not spec.planner) or any(task.path for task in spec.tasks)
+    return spec.gate and not is_per_file
+
+
+def gate_settings(step: Step) -> GateSettings | None:
+    """Return the gate that a job asks for, if any."""
+    spec = step.spec
+    if not (step.job.wants_gate and spec.check):
+        return None
+    return GateSettings(
+        prepare=spec.prepare,
+        directory=spec.directory,
+        seconds=max(1, spec.round_seconds * 2 // 3),
+    )
+
+
+def gate_task(workspace: str, job_id: str, queued: Queued) -> Task:
+    """Return the task that runs the gate for a queued proposal."""
+    return Task(
+        task_id=queued.task_id,
+        job_id=job_id,
+        workspace=workspace,
+        role=RUNNER_ROLE,
+        path="",
+        round=queued.round,
+        goal="",
+        work=GateWork(proposal=queued.proposal),
+    )
+
+
+def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
+    """Wait for the gate, unless the fact is older than the round's last merge or place in the queue."""
+    if state.queued is not None and fact.proposal <= state.queued.proposal:
+        return
+    # A person's round keeps the merge of the round before it.
+    if state.merge is not None and state.merge.round == fact.round and fact.merges < state.merge.merge.number:
+        return
+    if step.move(state, Happening.ENQUEUE, queued=fact, reminders=0) is None:
+        return
+    if state.waits_for_person:  # the job's own time has not counted meanwhile
+        step.change(deadline=step.no_deadline_yet)
+    _ask_gate(step, fact)
+
+
+def on_late_gate(step: Step, state: TaskState) -> None:
+    """Ask again, in case the task was lost. Time in the queue counts only against the job's deadline."""
+    late = step.move(state, Happening.LATE, reminders=state.reminders + 1)
+    assert late is not None, "the gate is waited for until the round is answered"
+    assert late.queued is not None, "the task is queued"
+    if not any(trouble.round == late.task.round for trouble in late.troubles):
+        step.trouble(late, f"it waits for the gate's check; is `convoy worker {RUNNER_ROLE}` running?")
+    _ask_gate(step, late.queued)
+
+
+def _ask_gate(step: Step, queued: Queued) -> None:
+    step.commands.append(Dispatch(gate_task(step.spec.workspace, step.job.job_id, queued)))
+
+
+def check_feedback(answer: Answer) -> str:
+    """Explain to an author why the gate has sent its proposal back."""
+    return (
+        f"the check fails with this change on top of snapshot {answer.change}, "
+        f"because of the change or of its combination with others:\n\n{answer.check_output}"
+    )
+
+
+def publish_landed(step: Step) -> None:
+    """Publish what has passed the gate, one task at a time. A job that is about to end publishes anyway."""
+    job = step.job
+    if not job.is_publish_due or job.ends_as is not None or not step.open_units:
+        return
+    if job.publishing and step.tasks[job.publishing].status.is_open:
+        return
+    task_id = ids.task_id(job.job_id, "interim", GIT_ROLE, "", len(step.tasks))
+    step.change(publishing=task_id, is_publish_due=False)
+    step.send_to_service(task_id, PublishWork(is_interim=True))

@@ -1,0 +1,90 @@
+"""The gate's part of the workspace's fold: the queue, the order of a batch, and `green`.
+
+The fold runs no check. It only guarantees that a batch lands exactly as the gate's worker has checked it.
+"""
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
+from codeconvoy.schemas.gate_records import (
+    CheckBegun,
+    CheckEnded,
+    GateConfigured,
+    GateRecord,
+    HeadChecked,
+    Stamp,
+)
+from codeconvoy.schemas.workspace.state import GateState, QueueEntry, RunningCheck, Turn, Workspace
+
+
+def enqueue(gate: GateState, entry: QueueEntry) -> GateState:
+    """Add a proposal to the end of the queue."""
+    return replace(gate, queue=(*gate.queue, entry))
+
+
+def dequeue(gate: GateState, task_ids: Collection[str]) -> GateState:
+    """Remove the proposals of these tasks from the queue, and forget the runs that contain them."""
+    queue = tuple(entry for entry in gate.queue if entry.task_id not in task_ids)
+    if len(queue) == len(gate.queue):
+        return gate
+    running = tuple(run for run in gate.running if not any(task in task_ids for task in run.tasks))
+    return replace(gate, queue=queue, running=running)
+
+
+def is_in_turn(gate: GateState, stamp: Stamp, head: int) -> bool:
+    """Whether a stamped proposal would land on the tree on which it was stacked.
+
+    Change numbers alone can't show that: a person's commit or another worker's batch may have taken the
+    number of the predecessor.
+    """
+    if stamp.position == 1:
+        return stamp.head == head
+    return gate.turn == Turn(batch=stamp.batch, position=stamp.position, head=head)
+
+
+def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
+    """Return the gate after a stamped proposal has landed. `head` includes it."""
+    turn = Turn(batch=stamp.batch, position=stamp.position + 1, head=head)
+    gate = replace(gate, turn=turn if stamp.position < stamp.size else None)
+    return _on_pass(gate, head) if stamp.is_green else gate
+
+
+def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Workspace:
+    """Return the workspace after a record about its gate."""
+    base, gate = workspace.base, workspace.gate
+    if base is None or base.gate is None:
+        return workspace
+    if isinstance(record, GateConfigured):
+        unchecked = replace(gate, red=None, red_output="")
+        return replace(workspace, base=replace(base, gate=record.settings), gate=unchecked)
+    if not 0 <= record.head <= workspace.changes:
+        return workspace
+    return replace(workspace, gate=_on_check(gate, record, timestamp))
+
+
+def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, timestamp: int) -> GateState:
+    match record:
+        case HeadChecked(head=head, passed=True):
+            return _on_pass(gate, head)
+        case HeadChecked(head=head, output=output):
+            if head < max(gate.green or 0, gate.red or 0):
+                return gate
+            return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS))
+        case CheckBegun(run_id=run_id, head=head, tasks=tasks, step=step):
+            # A worker that has died leaves its runs behind.
+            others = (run for run in gate.running if run.step == step and run.run_id != run_id)
+            begun = RunningCheck(run_id=run_id, head=head, tasks=tasks, since=timestamp, step=step)
+            return replace(gate, running=(*others, begun))
+        case CheckEnded(run_id=run_id, is_flaky=is_flaky):
+            running = tuple(run for run in gate.running if run.run_id != run_id)
+            if running == gate.running:
+                return gate
+            return replace(gate, running=running, runs=gate.runs + 1, flaky=gate.flaky + is_flaky)
+
+
+def _on_pass(gate: GateState, head: int) -> GateState:
+    if gate.red is not None and gate.red <= head:
+        gate = replace(gate, red=None, red_output="")
+    return replace(gate, green=max(head, gate.green or 0))

@@ -525,6 +525,7 @@ components:
             tokens: 0
             seconds: 0
         priority:
+          description: A worker's next free slot goes to the waiting task with the highest priority.
           type: integer
           default: 0
         retry:
@@ -550,6 +551,14 @@ components:
           description: Land changes only after they have passed the check together. Applies if no task has a path.
           type: boolean
           default: true
+        plan_only:
+          description: End the job when its planner has answered, and run none of the tasks.
+          type: boolean
+          default: false
+        plans_goals:
+          description: The planner is a coding agent, so the tasks will have no path. Set when the job is submitted.
+          type: boolean
+          default: false
       required:
       - repository
       additionalProperties: false
@@ -738,6 +747,22 @@ components:
           items:
             type: string
           default: []
+        id:
+          description: The name by which other tasks of the job need this one.
+          type: string
+          default: ''
+        needs:
+          description: The ids of the tasks that must be done before this one starts.
+          type: array
+          items:
+            type: string
+          default: []
+        priority:
+          description: Replaces the job's priority.
+          anyOf:
+          - type: integer
+          - type: 'null'
+          default: null
       required:
       - role
       additionalProperties: false

@@ -15,6 +15,7 @@ from codeconvoy.schemas.events import Consistency, Strategy
 TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
 """Default deadlines of a round."""
 MAX_PARALLEL = 1_000
+MAX_PRIORITY = 1_000
 DEFAULT_STRATEGIES = (Strategy.THREE_WAY, Strategy.REWORK, Strategy.HUMAN)
 
 
@@ -59,6 +60,12 @@ class TaskSpec(_Spec, frozen=True, kw_only=True):
     """Globs of the files that a task without a path may write; empty: all."""
     reads: tuple[str, ...] = ()
     """Further paths that the agent is shown."""
+    id: str = ""
+    """The name by which other tasks of the job need this one."""
+    needs: tuple[str, ...] = ()
+    """The ids of the tasks that must be done before this one starts."""
+    priority: int | None = None
+    """Replaces the job's priority."""
 
 
 class OnMove(StrEnum):
@@ -161,6 +168,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     deadline_seconds: int = 7_200
     budget: Budget = Budget()
     priority: int = 0
+    """A worker's next free slot goes to the waiting task with the highest priority."""
     retry: Retry = Retry()
     directory: str = ""
     """The folder of the repository in which coding agents, `prepare` and the check start; empty: the top."""
@@ -170,11 +178,15 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     """Run `prepare` and start the check before any agent, and end the job if either can't run."""
     gate: bool = True
     """Land changes only after they have passed the check together. Applies if no task has a path."""
+    plan_only: bool = False
+    """End the job when its planner has answered, and run none of the tasks."""
+    plans_goals: bool = False
+    """The planner is a coding agent, so the tasks will have no path. Set when the job is submitted."""
 
     @property
     def round_seconds(self) -> int:
         """Seconds for each round of a task."""
-        is_long = any(not task.path for task in self.tasks)
+        is_long = self.plans_goals or any(not task.path for task in self.tasks)
         return self.task_deadline_seconds or (CODING_AGENT_SECONDS if is_long else TASK_SECONDS)
 
 

@@ -62,6 +62,8 @@ class PlanWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
 
     files: tuple[str, ...]
     roles: tuple[str, ...]
+    prepare: str = ""
+    """The job's `prepare` command, for the checkout of a coding agent."""
 
 
 class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ImportWork"):

@@ -26,6 +26,8 @@ MAX_LARGE_RECORD_BYTES = MAX_LARGE_MESSAGE_BYTES - 64 * 1024
 """Cap of an encoded proposal or result, which holds whole files."""
 MAX_FILES_PER_JOB = 3_000
 MAX_TASKS_PER_JOB = 10_000
+PRIORITY_HEADER = "priority"
+"""The header that holds a task's priority in decimal, so that a worker can order tasks without decoding."""
 
 _ROLE = re.compile(r"[a-z][a-z0-9-]{0,39}\Z")
 _FOREVER = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}

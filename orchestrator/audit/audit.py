@@ -5,7 +5,7 @@
     projection  the fields in Redis, byte for byte
     contents    the bytes of every file
     commits     those on the workspace's branch
-    jobs        whether they have ended as they say
+    jobs        whether they have ended as they say, and no task has started before its needs
 
 Nothing that another process has concluded is believed. In memory are one partition of the projection and
 about 200 bytes for each event.
@@ -22,6 +22,7 @@ from typing import Any
 import msgspec
 
 from codeconvoy.orchestrator.audit.commits import audit_commits
+from codeconvoy.orchestrator.audit.needs import Landings
 from codeconvoy.orchestrator.audit.refold import Refold
 from codeconvoy.orchestrator.audit.report import Check, Report
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
@@ -105,6 +106,7 @@ class _Audit:
         skipped = partial(skipped_points, sources.bus, sources.topics.dead_letters)
         self.log = LogReader(reader, sources.codec, sources.topics, self._passed, skipped)
         self.report, self.expected = Report(), _Expected()
+        self.landings = Landings()
         self._done = self._total = 0
 
     def _passed(self, more: int) -> None:
@@ -161,6 +163,7 @@ class _Audit:
             changes = changes_in(self.report, fields, name)
             self.report.workspaces += 1
             self.report.changes += len(changes)
+            self.landings.add_changes(changes)
             check_line(self.report, name, changes)
             await self._contents(name, changes)
             await audit_commits(self.report, self.sources.workspaces, name, changes, self.sources.cache)
@@ -208,6 +211,7 @@ class _Audit:
             fact = await self.log.value(record, JobFact)
             if fact is None or (answer := answer_in(fact)) is None:
                 continue
+            self.landings.add_fact(fact)
             self.report.answers += self.expected.due.pop(fact.fact_id, None) is not None
             if digest(answer) not in self.expected.answers.get(fact.fact_id, ()):
                 kind = type(fact.payload).__name__
@@ -254,6 +258,8 @@ class _Audit:
         for job in (await job_states.load_all(found, read)).values():
             self.report.jobs[job.status] += 1
             self.report.tasks += len(job.tasks)
+            for violation in self.landings.violations(job):
+                self.report.add(Check.ORDER, job.job_id, violation)
             if job.ended and job.open_tasks:
                 self.report.add(
                     Check.JOB, job.job_id, f"it is {job.status}, with {job.open_tasks} open tasks"

@@ -18,7 +18,7 @@ class Check(StrEnum):
     DOUBLED = "doubled"
     """Nothing is on a log or a branch that does not follow from a proposal."""
     ORDER = "out of order"
-    """Changes are numbered without gaps, and each goes on from the one before."""
+    """Changes are numbered without gaps, and each goes on from the one before. Tasks follow their needs."""
     PROJECTION = "projection"
     """The projection in Redis is, byte for byte, what the logs fold to."""
     JOB = "job"

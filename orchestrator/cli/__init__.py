@@ -25,6 +25,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "init": ("init",),
     "up": ("up",),
     "jobs": ("run", "submit", "watch", "jobs", "cancel"),
+    "plan": ("plan",),
     "retry": ("retry",),
     "tasks": ("tasks", "task"),
     "output": ("output",),

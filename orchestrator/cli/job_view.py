@@ -13,8 +13,10 @@ from rich.text import Text
 from codeconvoy.orchestrator.cli.common import counted, plain
 from codeconvoy.orchestrator.jobs.job_results import (
     answer_of,
+    awaited_by,
     files_approved,
     files_changed,
+    label_of,
     open_conflicts,
     subject_of,
     tests_of,
@@ -28,7 +30,8 @@ from codeconvoy.schemas.job.preflight import is_preflight, preflight_of
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import queued
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Checked, Planned
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.git.source import Remote, locate
@@ -43,6 +46,7 @@ STATUS_STYLE = {
 ACTIVITIES_SHOWN = 12
 """Coding agents at work."""
 TROUBLES_SHOWN, CONFLICTS_SHOWN = 3, 5
+BLOCKED_SHOWN = 5
 SHORT_ID = 8
 """Characters of a job's id that are shown where it is to be typed."""
 
@@ -145,6 +149,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
             for task_id, state in job.tasks.items()
             if (answer := answer_of(state))
         ],
+        "plan": job.planned.tasks if job.planned else None,
         "retry_of": job.spec.retry.job if job.spec else "",
         "budget": job.spec.budget if job.spec else None,
         "spent": spent(job),
@@ -170,6 +175,7 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
         old = before.tasks.get(task_id) if before else None
         yield from _preflight_changes(old, state)
         yield from _task_changes(old, state)
+        yield from _order_changes(after, old, state)
     yield from _delays(before, after)
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
@@ -197,11 +203,31 @@ def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
             yield from map(plain, new.result.reason.splitlines()[1:])
 
 
+def _order_changes(job: JobState, old: TaskState | None, new: TaskState) -> Iterator[str]:
+    if isinstance(new.result, Planned) and (old is None or old.result is None):
+        yield from (f"planned {spec_line(task)}" for task in new.result.tasks)
+    elif old is None and new.waits_for_needs:
+        yield _needs_line(job, new)
+    elif old is not None and old.is_blocked and not new.is_blocked and new.status.is_open:
+        yield f"{new.task.role} {plain(label_of(new))}: its needs are met"
+
+
+def _needs_line(job: JobState, state: TaskState) -> str:
+    return f"{state.task.role} {plain(label_of(state))}: {_short(awaited_by(job, state))}"
+
+
+def spec_line(task: TaskSpec, job_goal: str = "") -> str:
+    """Describe a task of a job file or a plan in one line."""
+    name = f"[{task.id}] " if task.id else ""
+    needs = f", needs {', '.join(task.needs)}" if task.needs else ""
+    return plain(f"{name}{task.path or _short(task.goal or job_goal)}: {task.role}{needs}")
+
+
 def _task_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
     is_quiet = new.task.role in (GIT_ROLE, MERGE_ROLE) or is_preflight(new.task.work)
     if is_quiet and new.status is TaskStatus.DONE:
         return
-    what = f"{new.task.role} {plain(subject_of(new.task))}".rstrip()
+    what = f"{new.task.role} {plain(label_of(new))}".rstrip()
     if old is not None and new.task.round > old.task.round:
         yield f"{what}: round {new.task.round}" + (f": {_short(new.reason)}" if new.reason else "")
     elif (old is None or old.status is not new.status) and not new.status.is_open:
@@ -228,7 +254,7 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
     if look is None:
         return "See `convoy doctor`"
     job = look.job
-    waiting = [state for state in job.tasks.values() if state.status.is_open]
+    waiting = [state for state in job.tasks.values() if state.status.is_open and not state.is_blocked]
     tasks = [queued(state) for state in waiting if state.status is not TaskStatus.HUMAN]
     if absent := sorted({task.role for task in tasks} - set(running)):
         return f"Is a worker of each role running? None is seen of {', '.join(absent)}. See `convoy doctor`"
@@ -297,7 +323,7 @@ def _activity_line(state: TaskState, activity: Activity) -> str:
     step = f": {_short(activity.step)}" if activity.step else ""
     if activity.waiting:
         step = f": waiting: {_short(activity.waiting)}"
-    return f"{state.task.role} {plain(subject_of(state.task))}: {files}{spent}{step}"
+    return f"{state.task.role} {plain(label_of(state))}: {files}{spent}{step}"
 
 
 def progress(look: Look, now: int, events: tuple[str, ...]) -> Table:
@@ -313,6 +339,8 @@ def progress(look: Look, now: int, events: tuple[str, ...]) -> Table:
         grid.add_row(role, Text("  ".join(f"{status} {count}" for status, count in found.items())))
     for task_id, activity in list(look.activities.items())[:ACTIVITIES_SHOWN]:
         grid.add_row("", Text(_activity_line(job.tasks[task_id], activity)))
+    for state in [one for one in job.tasks.values() if one.waits_for_needs][:BLOCKED_SHOWN]:
+        grid.add_row("", Text(_needs_line(job, state)))
     for trouble in [one for one in troubles_of(job) if one.status.is_open][:TROUBLES_SHOWN]:
         grid.add_row("", Text(_short(str(trouble)), "yellow"))
     for path, strategy in list(open_conflicts(job).items())[:CONFLICTS_SHOWN]:
@@ -351,7 +379,10 @@ def summary(job: JobState, now: int, directory: str = "") -> Iterator[tuple[str,
     yield "status", str(job.status)
     yield "reason", plain(job.reason)
     yield from _commands(job)
-    yield from _results(job)
+    if job.spec is not None and job.spec.plan_only and job.planned is not None:
+        yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
+    else:
+        yield from _results(job)
     for state in job.tasks.values():
         if answer := answer_of(state):
             yield "answer", f"{plain(subject_of(state.task))}: {plain(answer)}"

@@ -79,6 +79,7 @@ def run(
     what: Annotated[list[str], typer.Argument(metavar="JOB.yaml | GOAL…", help="A job file, or goals.")],
     *,
     agent: AgentOption = None,
+    plan: Annotated[bool, typer.Option("--plan", help="The first agent splits the goal into tasks.")] = False,
     check: CheckOption = None,
     prepare: PrepareOption = None,
     budget: BudgetOption = None,
@@ -108,6 +109,7 @@ def run(
     """
     options = RunOptions(
         agent=tuple(agent) if agent else None,
+        plan=plan,
         check=check,
         prepare=prepare,
         budget=budget,
@@ -120,7 +122,7 @@ def run(
     run_spec(spec, output)
 
 
-def run_spec(spec: JobSpec, output: Output) -> None:
+def run_spec(spec: JobSpec, output: Output) -> JobState:
     """Submit a job and watch it, on a fleet of its own if none is running. Exit with 1 unless it succeeds."""
     is_starting = not has_standing_fleet(load_settings())
     looked = _preview(spec, runs_here=is_starting)
@@ -131,7 +133,7 @@ def run_spec(spec: JobSpec, output: Output) -> None:
             _show_submitted(stderr(), looked, job_id, await workspace_of(fleet, looked, job_id))
         return job_id
 
-    _run_to_end(looked.spec, begin, output)
+    return _run_to_end(looked.spec, begin, output)
 
 
 def resume(job_id: str, spec: JobSpec, output: Output) -> None:
@@ -143,13 +145,14 @@ def resume(job_id: str, spec: JobSpec, output: Output) -> None:
     _run_to_end(spec, begin, output)
 
 
-def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output) -> None:
+def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output) -> JobState:
     async def work(fleet: Fleet) -> JobState:
         return await attend(fleet, begin(fleet), lambda job_id: _watch(fleet, job_id, output), then)
 
     with running_fleet(load_settings(), roles_asked(spec), spec.parallel) as then:
         ended = with_fleet(work, prepares=True)
     _exit_with(ended)
+    return ended
 
 
 def submit_job(
@@ -387,10 +390,7 @@ def _show_preview(looked: Preview, output: Output) -> None:
     planned = f"{len(looked.tasks)}, by {', '.join(roles)}" if looked.tasks else f"from {looked.spec.planner}"
     console.print(f"files       {len(looked.files)}")
     console.print(f"tasks       {planned}")
-    _show_some(
-        console,
-        [f"{plain(task.path or task.goal or looked.spec.goal)}: {task.role}" for task in looked.tasks],
-    )
+    _show_some(console, [job_view.spec_line(task, looked.spec.goal) for task in looked.tasks])
     _show_some(console, [f"{plain(path)}: does not exist yet" for path in looked.absent])
     _show_some(console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in looked.skipped])
     console.print("Nothing was submitted.")

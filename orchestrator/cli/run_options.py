@@ -10,6 +10,7 @@ import msgspec
 
 from codeconvoy.orchestrator.cli.starting_point import choose_ref, project_defaults, starting_point
 from codeconvoy.orchestrator.jobs.job_file import load, spec_of_goals
+from codeconvoy.orchestrator.jobs.plans import to_be_planned
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.paths import check_workspace
@@ -29,6 +30,7 @@ class RunOptions:
     workspace: str = ""
     include_uncommitted: bool = False
     no_preflight: bool = False
+    plan: bool = False
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -51,6 +53,8 @@ def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
     if options.check or options.prepare or options.budget or options.workspace:
         remedy = "Set check, prepare, budget and workspace in the job file"
         raise BadInput("JOB.yaml", "--check, --prepare, --budget and --workspace need --agent", remedy)
+    if options.plan:
+        raise BadInput("GOAL", f"{str(path)!r} is a file, not a goal to plan", "Set planner in the job file")
     spec = load(path)
     include = options.include_uncommitted
     ref = choose_ref(spec.repository, spec.ref, cache, include_uncommitted=include, job_file=path.resolve())
@@ -74,6 +78,8 @@ def check_goals(goals: Sequence[str]) -> None:
 def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
     folder, defaults = project_defaults()
     if not (options.agent or defaults.agents):
+        if options.plan:
+            raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
     check_goals(goals)
     if options.workspace:
@@ -95,6 +101,8 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
         usd=chosen.budget,
         workspace=options.workspace,
     )
+    if options.plan:
+        spec = to_be_planned(spec, chosen.agents)
     return msgspec.structs.replace(spec, ref=start.ref, directory=start.directory, parallel=chosen.parallel)
 
 

@@ -26,7 +26,14 @@ from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, turns_of
 from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue
-from codeconvoy.orchestrator.jobs.job_results import agents_at_work, answer_of, subject_of, trouble_of
+from codeconvoy.orchestrator.jobs.job_results import (
+    agents_at_work,
+    answer_of,
+    awaited_by,
+    label_of,
+    needs_of,
+    trouble_of,
+)
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
@@ -44,6 +51,7 @@ class TaskFilter(StrEnum):
     DONE = "done"
     FAILED = "failed"
     CANCELLED = "cancelled"
+    SKIPPED = "skipped"
 
     def includes(self, status: TaskStatus) -> bool:
         """True if tasks of this status are listed."""
@@ -73,6 +81,7 @@ def tasks(
         return found, unique_length(known), {task_id: one.waiting for task_id, one in activities.items()}
 
     found, length, waits = with_fleet(work)
+    waits |= {task_id: awaited_by(found, one) for task_id, one in found.tasks.items() if one.waits_for_needs}
     listed = [one for one in found.tasks.values() if state.includes(one.status)]
     if output is Output.JSON:
         print_json([task_json(found, one) | {"waiting": waits.get(one.task.task_id, "")} for one in listed])
@@ -81,7 +90,7 @@ def tasks(
         (
             one.task.task_id[:length],
             one.task.role,
-            plain(subject_of(one.task)),
+            plain(label_of(one)),
             str(one.task.round),
             str(one.status),
             plain(waits.get(one.task.task_id) or trouble_of(one)).partition("\n")[0],
@@ -190,6 +199,9 @@ def task_json(job: JobState, state: TaskState) -> dict[str, Any]:
         "role": task.role,
         "path": task.path,
         "goal": task.goal,
+        "id": state.name,
+        "needs": needs_of(job, state),
+        "priority": task.priority,
         "round": task.round,
         "status": state.status,
         "reason": state.reason,
@@ -203,12 +215,14 @@ def task_json(job: JobState, state: TaskState) -> dict[str, Any]:
 def task_lines(job: JobState, state: TaskState, turns: Sequence[ModelCall]) -> Iterator[str]:
     """A task for people."""
     task = state.task
-    reason = state.reason or trouble_of(state)
+    reason = state.reason or trouble_of(state) or awaited_by(job, state)
     goal = task.goal.partition("\n")[0]
     calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they were kept long enough"
     yield f"task    {task.task_id}, round {task.round}: {goal}"
     yield f"for     {task.role} {task.path}"
     yield f"status  {state.status}" + (f": {reason}" if reason else "")
+    if state.needs:
+        yield f"needs   {', '.join(needs_of(job, state))}"
     yield f"job     {task.job_id}  {job.status}"
     if answer := answer_of(state):
         yield f"answer  {answer}"

@@ -27,9 +27,13 @@ async def find_task(projection: Jobs, prefix: str) -> tuple[JobState, TaskState]
     Raises:
         BadInput: there is none, or there are several.
     """
+    jobs = await projection.jobs()
+    for job in jobs if prefix else ():  # an `id` of a job file means the latest job that has it
+        if named := next((state for state in job.tasks.values() if state.name == prefix), None):
+            return job, named
     found = {
         task_id: (job, state)
-        for job in await projection.jobs()
+        for job in jobs
         for task_id, state in job.tasks.items()
         if task_id.startswith(prefix)
     }

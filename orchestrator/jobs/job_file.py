@@ -12,10 +12,20 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.orchestrator.jobs.job_yaml import MAX_BYTES, did_you_mean, parse
+from codeconvoy.orchestrator.jobs.plans import planning_problems
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs
-from codeconvoy.schemas.job_spec import MAX_PARALLEL, Budget, JobSpec, Pipeline, TaskKind, TaskSpec
+from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job_spec import (
+    MAX_PARALLEL,
+    MAX_PRIORITY,
+    Budget,
+    JobSpec,
+    Pipeline,
+    TaskKind,
+    TaskSpec,
+)
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
@@ -159,6 +169,8 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _work(spec)
     for i, task in enumerate(spec.tasks[:MAX_TASKS_PER_JOB]):
         yield from _task(task, f"tasks[{i}]", roles)
+    yield from order_problems(spec.tasks[:MAX_TASKS_PER_JOB])
+    yield from planning_problems(spec, roles)
     yield from _pipeline(spec, roles)
     yield from _strategies(spec)
     yield from _merge(spec, roles)
@@ -231,7 +243,7 @@ def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
             yield from _role(name, f"pipeline.{stage}[{i}]", kind, roles)
             if name in names[:i]:
                 yield BadInput(f"pipeline.{stage}[{i}]", f"{name!r} is listed twice", "List each role once")
-    if spec.planner:
+    if spec.planner and not spec.plans_goals:
         yield from _role(spec.planner, "planner", RoleKind.PLAN, roles)
     if len(spec.pipeline.test) > 1:
         yield BadInput("pipeline.test", "only one role can write the tests", "Name one")
@@ -337,7 +349,7 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
         ("budget.tokens", spec.budget.tokens, 0, 2**53),
         ("budget.seconds", spec.budget.seconds, 0, MAX_SECONDS),
         ("parallel", spec.parallel, 0, MAX_PARALLEL),
-        ("priority", spec.priority, -1000, 1000),
+        ("priority", spec.priority, -MAX_PRIORITY, MAX_PRIORITY),
     )
     for field, value, least, most in limits:
         if not math.isfinite(value) or not least <= value <= most:

@@ -5,11 +5,12 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Tested, Worked
-from codeconvoy.schemas.tasks import CheckWork, EditWork, RevertWork, Task, TestWork
+from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork, RevertWork, Task, TestWork
 
 MAX_GOAL_CHARS = 60
 """Of a goal that stands for its task."""
@@ -50,6 +51,23 @@ def trouble_of(state: TaskState) -> str:
     return state.troubles[-1].reason if state.troubles else state.reason
 
 
+def needs_of(job: JobState, state: TaskState) -> tuple[str, ...]:
+    """Return a task's needs, by their ids in the job file."""
+    return tuple(job.tasks[task_id].name for task_id in state.needs)
+
+
+def awaited_by(job: JobState, state: TaskState) -> str:
+    """Describe the needs that a task still waits for; empty if it waits for none."""
+    if not state.waits_for_needs:
+        return ""
+    return f"waits for {', '.join(need.name for need in unmet_needs(job, state))}"
+
+
+def label_of(state: TaskState) -> str:
+    """Return a task's subject, after its id in the job file if it has one."""
+    return f"[{state.name}] {subject_of(state.task)}" if state.name else subject_of(state.task)
+
+
 def subject_of(task: Task) -> str:
     """What a task is about: its file, or the first line of its goal; empty for a job's own tasks."""
     match task.work:
@@ -59,6 +77,8 @@ def subject_of(task: Task) -> str:
             return short_goal(task.goal)
         case CheckWork(is_preflight=True):
             return "preflight"
+        case PlanWork():
+            return "plan"
     return task.path
 
 
@@ -78,7 +98,7 @@ def agents_at_work(job: JobState) -> list[str]:
     return [
         task_id
         for task_id, state in job.tasks.items()
-        if state.status.is_open and isinstance(state.task.work, EditWork)
+        if state.status.is_open and isinstance(state.task.work, PlanWork | EditWork)
     ]
 
 

@@ -19,6 +19,7 @@ from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
+from codeconvoy.schemas.topics import PRIORITY_HEADER
 from codeconvoy.workers.bus.limits import key_text
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.bus.records import decoded
@@ -69,8 +70,9 @@ class Orchestrator(JobConsumer):
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """A task on its queue. One that fits into no record is given up, as if its worker had done so."""
         task = command.task
+        headers = {PRIORITY_HEADER: b"%d" % task.priority} if task.priority else {}
         try:
-            return Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task))
+            return Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task), headers)
         except (Unencodable, BadInput) as error:
             void = Void(reason=f"the task can't be put on its queue: {error}"[:MAX_REASON_CHARS])
             return self._proposed(job, Propose(task.task_id, task.round, void), now)

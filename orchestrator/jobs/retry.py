@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.drafts import rescue_id
-from codeconvoy.orchestrator.jobs.job_results import files_taken_back
+from codeconvoy.orchestrator.jobs.job_results import files_taken_back, needs_of
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job_facts import JobStatus
@@ -66,7 +66,11 @@ class _Leftovers:
                     retried.append(replace(earlier, index=len(tasks)))
                 tasks.append(task)
         retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried))
-        spec = replace(spec, files=(), exclude=(), planner="", tasks=tuple(tasks), retry=retry)
+        left = {task.id for task in tasks}
+        tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
+        spec = replace(
+            spec, files=(), exclude=(), planner="", plans_goals=False, tasks=tuple(tasks), retry=retry
+        )
         # Landed edits can be reviewed, checked and published only in the workspace that holds them.
         has_landed_work = not unfinished or any(task.changed for task in retried)
         return spec if has_landed_work else self._with_free_choice(spec)
@@ -99,6 +103,9 @@ class _Leftovers:
                 path=task.path,
                 goal="" if task.goal == self.spec.goal else task.goal,
                 reads=task.reads,
+                id=state.name,
+                needs=needs_of(self.job, state),
+                priority=None if task.priority == self.spec.priority else task.priority,
             )
             earlier = RetriedTask(index=0, is_done=is_finished)
             if isinstance(work, EditWork):

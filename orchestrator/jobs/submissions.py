@@ -11,6 +11,7 @@ from typing_extensions import override
 
 from codeconvoy.orchestrator.jobs.job_file import check, check_absolute
 from codeconvoy.orchestrator.jobs.job_json import parse_json
+from codeconvoy.orchestrator.jobs.plans import resolve_planner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.encoding.codec import Codec
@@ -37,7 +38,7 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
     Raises:
         BadInput: it is no job, or can't be done as it stands.
     """
-    spec = parse_json(value)
+    spec = resolve_planner(parse_json(value), roles)
     check_absolute(spec)
     check(spec, roles)
     return spec

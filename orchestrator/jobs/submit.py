@@ -17,6 +17,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.job_file import check
+from codeconvoy.orchestrator.jobs.plans import resolve_planner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.plan import field_of, globs_of, named_paths, planned_tasks, unplannable
@@ -76,7 +77,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
         BadInput: the job can't be done; names the field.
         Unavailable: the repository's server does not answer.
     """
-    spec = complete(job)
+    spec = complete(resolve_planner(job, roles))
     check(spec, roles)
     source = open_source(spec.repository, spec.ref, cache)
     check_free(source, spec.branch or f"convoy/{spec.workspace}")
@@ -185,7 +186,8 @@ def _as_json(spec: JobSpec) -> bytes:
     job = msgspec.to_builtins(spec)
     for part in (job, job["retry"]):
         part["tasks"] = [
-            {name: value for name, value in task.items() if value not in ("", ())} for task in part["tasks"]
+            {name: value for name, value in task.items() if value not in ("", (), None)}
+            for task in part["tasks"]
         ]
     return msgspec.json.encode(job)
 

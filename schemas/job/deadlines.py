@@ -79,7 +79,7 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
 
 def _waits_for_people(step: Step) -> bool:
     """Whether nothing else is left to do. Their time is not the job's: it has a deadline of its own."""
-    waiting = [state for state in step.tasks.values() if state.status.is_open]
+    waiting = [state for state in step.tasks.values() if state.status.is_open and not state.is_blocked]
     return bool(waiting) and all(state.waits_for_person for state in waiting)
 
 

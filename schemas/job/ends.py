@@ -46,7 +46,7 @@ def end_if_over(step: Step) -> None:
     else:
         if job.ends_as is None:
             step.ends(*_outcome(step))
-        if job.imported is not None and not _has_begun(step, "publish"):
+        if _publishes(step) and not _has_begun(step, "publish"):
             step.send_to_service(_task_id(step, "publish"), PublishWork())
         else:
             _finish(step)
@@ -55,6 +55,10 @@ def end_if_over(step: Step) -> None:
 def _needs_check(step: Step) -> bool:
     """Whether the job ends with a check. A gate's branch gets no change without one."""
     return bool(step.spec.check or (step.job.has_gate and step.tally.changes))
+
+
+def _publishes(step: Step) -> bool:
+    return step.job.imported is not None and not step.spec.plan_only
 
 
 def _task_id(step: Step, kind: str) -> str:
@@ -126,8 +130,11 @@ def _outcome(step: Step) -> tuple[JobStatus, str]:
     what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
     parts = [f"{done} of {len(units)} {what} done"]
     if failed:
-        cause, count = most_frequent(unit.reason for unit in failed)
-        first = next(unit.path or unit.unit_id for unit in failed if unit.reason == cause)
+        started = [unit for unit in failed if not _was_skipped(step, unit)]
+        if skipped := len(failed) - len(started):
+            parts[0] += f", {skipped} skipped"
+        cause, count = most_frequent(unit.reason for unit in started or failed)
+        first = next(_name_of(step, unit) for unit in failed if unit.reason == cause)
         others = f" and {count - 1} more" if count > 1 else ""
         parts.append(f"{first}{others}: {cause}"[:MAX_REASON_CHARS])
     tests = kept_tests(unit for unit in units if not unit.is_test)
@@ -137,6 +144,14 @@ def _outcome(step: Step) -> tuple[JobStatus, str]:
         return JobStatus.SUCCEEDED, "; ".join(parts)
     some = done > 0 or any(_left_changes(step, unit) for unit in failed)
     return (JobStatus.PARTIAL if some else JobStatus.FAILED), "; ".join(parts)
+
+
+def _was_skipped(step: Step, unit: Unit) -> bool:
+    return {step.tasks[task_id].status for task_id in unit.tasks} == {TaskStatus.SKIPPED}
+
+
+def _name_of(step: Step, unit: Unit) -> str:
+    return unit.path or next((step.tasks[task_id].name for task_id in unit.authors), "") or unit.unit_id
 
 
 def _left_changes(step: Step, unit: Unit) -> bool:
@@ -153,7 +168,7 @@ def _finish(step: Step) -> None:
     job = step.job
     assert job.ends_as is not None, "finished once the end is decided"
     published, status, reason = job.published, job.ends_as, job.reason
-    if job.imported is not None and step.tasks[_task_id(step, "publish")].status is not TaskStatus.DONE:
+    if _publishes(step) and step.tasks[_task_id(step, "publish")].status is not TaskStatus.DONE:
         why = step.tasks[_task_id(step, "publish")].reason
         status, reason = JobStatus.FAILED, f"{reason}; not published: {why}"[: 2 * MAX_END_CHARS]
     finished = JobFinished(

@@ -22,6 +22,7 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_close_answered
 from codeconvoy.schemas.job.gate import check_feedback, on_queued, publish_landed
+from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import limit_agents
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight, on_submitted
 from codeconvoy.schemas.job.preflight import is_preflight
@@ -76,6 +77,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
             step.change(status=payload.status, reason=payload.reason, submitted_at=submitted_at)
     elif job.spec is not None:
         _on_fact(step, payload, fact.timestamp)
+        follow_needs(step, job)
         limit_agents(step)
         publish_landed(step)
         end_if_over(step)

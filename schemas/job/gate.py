@@ -12,7 +12,9 @@ from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
 
 def wants_gate(spec: JobSpec) -> bool:
     """Whether a job's changes can be checked before they land. Per-file work is whole only at its end."""
-    is_per_file = (spec.files and not spec.planner) or any(task.path for task in spec.tasks)
+    is_per_file = (
+        spec.files or (spec.planner and not spec.plans_goals) or any(task.path for task in spec.tasks)
+    )
     return spec.gate and not is_per_file
 
 

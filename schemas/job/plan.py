@@ -9,11 +9,13 @@ from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.gate import gate_settings, wants_gate
+from codeconvoy.schemas.job.needs import order_tasks
 from codeconvoy.schemas.job.preflight import start_preflight
 from codeconvoy.schemas.job.replies import refuse
 from codeconvoy.schemas.job.stages import start_units
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind, TaskSpec, complete
@@ -35,8 +37,8 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
 
 
 def globs_of(spec: JobSpec) -> tuple[str, ...]:
-    """The globs of a job's files. Without any, a planner chooses from all files."""
-    return spec.files or (("*",) if spec.planner else ())
+    """The globs of a job's files. Without any, a planner without a checkout chooses from all files."""
+    return spec.files or (("*",) if spec.planner and not spec.plans_goals else ())
 
 
 def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
@@ -117,7 +119,8 @@ def _plan_or_begin(step: Step) -> None:
             return
         roles = tuple(dict.fromkeys(step.spec.pipeline.generate))
         task_id = ids.task_id(step.job.job_id, "plan", step.spec.planner, "")
-        step.send(task_id, step.spec.planner, "", PlanWork(files=result.files, roles=roles))
+        prepare = step.spec.prepare if step.spec.plans_goals else ""
+        step.send(task_id, step.spec.planner, "", PlanWork(files=result.files, roles=roles, prepare=prepare))
     else:
         _begin(step, result)
 
@@ -159,8 +162,11 @@ def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = N
 def _begin(step: Step, imported: Imported) -> None:
     specs = planned_tasks(step.spec, imported, step.job.planned)
     if (bad := unplannable(specs)) is None:
-        if not start_preflight(step):
+        if step.spec.plan_only:
+            step.ends(JobStatus.SUCCEEDED, f"planned {len(specs)} task{'s' * (len(specs) > 1)}")
+        elif not start_preflight(step):
             start_units(step, specs, frozenset(imported.files))
+            order_tasks(step, specs)
         return
     refuse(step, Refusal.of(bad))
     step.ends(JobStatus.FAILED, bad.reason)
@@ -173,4 +179,4 @@ def unplannable(tasks: tuple[TaskSpec, ...]) -> BadInput | None:
     if len(tasks) > MAX_TASKS_PER_JOB:
         reason = f"{len(tasks)} tasks (files × roles) are more than {MAX_TASKS_PER_JOB}"
         return BadInput("files", reason, "Narrow the globs, or make several jobs of it")
-    return None
+    return next(order_problems(tasks), None)

@@ -48,7 +48,7 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
     for number, spec in enumerate(specs, 1):
         if spec.kind is TaskKind.EDIT:
             earlier = retried.get(number - 1, _NEW)
-            edits.setdefault(spec.path or f"{GOAL} {number}", []).append((spec, earlier))
+            edits.setdefault(edit_unit_id(spec, number), []).append((spec, earlier))
     for unit_id, of_unit in edits.items():
         _start_edits(step, unit_id, of_unit, files)
     for number, spec in enumerate(specs, 1):
@@ -61,6 +61,11 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
                 _end(step, unit, Stage.DONE)
             else:
                 _write_tests(step, unit, spec.role, spec.goal)
+
+
+def edit_unit_id(spec: TaskSpec, number: int) -> str:
+    """Return the id of the unit of a task that edits. `number` is the task's position, from 1."""
+    return spec.path or f"{GOAL} {number}"
 
 
 def _unit(step: Step, unit_id: str, path: str, files: frozenset[str]) -> Unit:

@@ -39,7 +39,7 @@ class TaskStatus(StrEnum):
     DISPATCHED = "dispatched"
     """On its role's queue, or being worked on."""
     WAITING = "waiting"
-    """Not dispatched yet, because as many agents are working as the job allows."""
+    """Not dispatched yet: it needs other tasks, or as many agents are working as the job allows."""
     MERGING = "merging"
     """Files that it edits have changed since its snapshot: a worker merges its proposal."""
     QUEUED = "queued"
@@ -53,6 +53,8 @@ class TaskStatus(StrEnum):
     DONE = "done"
     FAILED = "failed"
     CANCELLED = "cancelled"
+    SKIPPED = "skipped"
+    """Never dispatched, because a task that it needs has failed."""
 
     @property
     def is_open(self) -> bool:
@@ -63,8 +65,9 @@ class TaskStatus(StrEnum):
 class Happening(StrEnum):
     """What can happen to a task."""
 
-    HOLD = "agents are limited"
-    START = "an agent is free"
+    HOLD = "unmet needs, or no free agent"
+    START = "ready"
+    SKIP = "a need has failed"
     CONFLICT = "merge begun"
     ENQUEUE = "proposal queued"
     LATE = "deadline passed"
@@ -76,7 +79,7 @@ class Happening(StrEnum):
     CANCEL = "job has given up"
 
 
-_OVER = (TaskStatus.DONE, TaskStatus.FAILED, TaskStatus.CANCELLED)
+_OVER = (TaskStatus.DONE, TaskStatus.FAILED, TaskStatus.CANCELLED, TaskStatus.SKIPPED)
 _OPEN = tuple(status for status in TaskStatus if status.is_open)
 _ANSWERED: Mapping[Happening, TaskStatus] = {
     Happening.LANDED: TaskStatus.DONE,
@@ -89,6 +92,7 @@ _ANSWERED: Mapping[Happening, TaskStatus] = {
 TRANSITIONS: Mapping[tuple[TaskStatus, Happening], TaskStatus] = {
     (TaskStatus.DISPATCHED, Happening.HOLD): TaskStatus.WAITING,
     (TaskStatus.WAITING, Happening.START): TaskStatus.DISPATCHED,
+    (TaskStatus.WAITING, Happening.SKIP): TaskStatus.SKIPPED,
     (TaskStatus.DISPATCHED, Happening.CONFLICT): TaskStatus.MERGING,
     (TaskStatus.MERGING, Happening.CONFLICT): TaskStatus.MERGING,
     (TaskStatus.LAST_CALL, Happening.CONFLICT): TaskStatus.MERGING,
@@ -179,6 +183,19 @@ class TaskState(_State, frozen=True, kw_only=True):
     """Why its latest round was given up, or did not land."""
     queued: Queued | None = None
     """The latest time that a proposal of this round has joined the gate's queue."""
+    name: str = ""
+    """The task's `id` in the job file or plan."""
+    needs: tuple[str, ...] = ()
+    """The task ids of the tasks that must be done first."""
+    dependants: tuple[str, ...] = ()
+    """The task ids of the tasks that need this one."""
+    is_blocked: bool = False
+    """The task's needs have not been met, so it was never dispatched."""
+
+    @property
+    def waits_for_needs(self) -> bool:
+        """Whether the task will start when its needs are met."""
+        return self.is_blocked and self.status is TaskStatus.WAITING
 
     @property
     def waits_for_person(self) -> bool:

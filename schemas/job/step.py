@@ -1,6 +1,6 @@
 """One call of the job fold: the job as it is by now, and the commands that come out of it."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -78,6 +78,8 @@ class Step:
         self.tasks, self.units = Draft(job.tasks), Draft(job.units)
         self.deadlines, self.tally = job.deadlines, job.tally
         self.open_tasks, self.open_units = job.open_tasks, job.open_units
+        self.affected: list[str] = []
+        """The dependants of the tasks and units that have ended in this step."""
 
     def finish(self, **fields: Any) -> tuple[JobState, tuple[Command, ...]]:
         """The folded job, with these fields too, and the commands."""
@@ -130,6 +132,9 @@ class Step:
         unit = msgspec.structs.replace(unit, number=number, **fields)
         self.units.put(unit.unit_id, unit)
         self.open_units += (not unit.stage.ended) - (before is not None and not before.stage.ended)
+        if unit.stage.ended:
+            for task_id in filter(None, (*unit.authors, unit.tester)):
+                self.affected += self.tasks[task_id].dependants
 
     # Tasks --------------------------------------------------------------------------------------
 
@@ -141,6 +146,8 @@ class Step:
         self.tasks.put(task_id, msgspec.structs.replace(state, number=number))
         was_open = before is not None and before.status.is_open
         self.open_tasks += state.status.is_open - was_open
+        if not state.status.is_open:
+            self.affected += state.dependants
         if state.status.is_open and (before is None or before.deadline != state.deadline):
             self.deadlines = self.deadlines.pushed((state.deadline, task_id))
 
@@ -250,7 +257,7 @@ class Step:
     def can_retry(self, state: TaskState) -> bool:
         """Whether a task has rounds left. A job whose end is decided only publishes."""
         kind = kind_of(state.task.work)
-        if self.job.ends_as is not None and not kind.survives_cancel:
+        if state.is_blocked or (self.job.ends_as is not None and not kind.survives_cancel):
             return False
         more = kind.extra_rounds + min(state.overtaken, MAX_OVERTAKEN)
         return state.task.round < self.spec.max_rounds + more
@@ -259,6 +266,44 @@ class Step:
         """Ask for the end of a round, which only its answer brings about."""
         void = Void(reason=state.reason[:MAX_REASON_CHARS], is_retryable=True)
         self.commands.append(Propose(state.task.task_id, state.task.round, void))
+
+    # Tasks that wait for their start ------------------------------------------------------------
+
+    def take_dispatched(self, is_wanted: Callable[[Task], bool]) -> tuple[str, ...]:
+        """Remove the commands that dispatch some tasks, and return the ids of these tasks."""
+        taken: list[str] = []
+        others: list[Command] = []
+        for command in self.commands:
+            if isinstance(command, Dispatch) and is_wanted(command.task):
+                taken.append(command.task.task_id)
+            else:
+                others.append(command)
+        self.commands = others
+        return tuple(taken)
+
+    def by_priority(self, task_ids: Iterable[str]) -> tuple[str, ...]:
+        """Sort tasks, the highest priority first. Tasks of equal priority keep their order."""
+        return tuple(sorted(task_ids, key=lambda task_id: -self.tasks[task_id].task.priority))
+
+    def hold(self, task_id: str) -> None:
+        """Let a task whose dispatch was removed wait, without a deadline of its own."""
+        waiting = self.move(self.tasks[task_id], Happening.HOLD)
+        assert waiting is not None, "the task was dispatched in this step"
+        self.put_task(msgspec.structs.replace(waiting, deadline=NEVER))
+
+    def release(self, task_id: str) -> bool:
+        """Dispatch a task if it still waits. Its agent sees what has landed in the meantime."""
+        state = self.tasks[task_id]
+        task = msgspec.structs.replace(state.task, after=self.job.change)
+        if self.move(state, Happening.START, task=task) is None:
+            return False
+        self.commands.append(Dispatch(task))
+        return True
+
+    def abandon(self, task_id: str) -> None:
+        """Void a waiting task, because its job is ending."""
+        if (voided := self.move(self.tasks[task_id], Happening.GIVE_UP, reason=self.job.reason)) is not None:
+            self.void(voided)
 
 
 def queued(state: TaskState) -> Task:

@@ -1,5 +1,6 @@
 """Coding agents in checkouts of their own, through a whole fleet: programs that edit files as they like."""
 
+import json
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -11,6 +12,7 @@ import pytest
 
 from codeconvoy.orchestrator.fleet import fleet as connected
 from codeconvoy.orchestrator.jobs.drafts import draft_of
+from codeconvoy.orchestrator.jobs.job_file import load
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.agents.coding.messages import NUDGE
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
@@ -21,7 +23,7 @@ from tests.support.coding_agents import installed_agents
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.git_repos import git
 from tests.support.llm_server import Asked, Fault, ModelServer, status
-from tests.support.llm_shapes import Said
+from tests.support.llm_shapes import Said, ToolCall
 from tests.support.services import erase_prefix
 
 ROLES = r"""
@@ -457,3 +459,33 @@ def test_agents_follow_the_workspace_and_resolve_their_conflicts(place: Place) -
     assert tree["run.sh"] == FILES["run.sh"], "of which only the mode has changed"
     told = [one for one in server.asked[begun:] if "Others have changed files" in str(one.messages)]
     assert {asked.api for asked in told} == {"messages", "responses"}
+
+
+def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: Place) -> None:
+    def writing(*needs: str) -> str:
+        tasks = [sed("cp a b", id="b", needs=["a"]), sed("echo one > a", id="a", needs=needs)]
+        return f"echo '{json.dumps({'tasks': tasks})}' > ~/convoy-plan.json; touch stray"
+
+    held = Held(lambda asked: True)
+
+    def model(asked: Asked) -> Said:
+        if "in a cycle" not in str(asked.messages) or results(asked) != 1:
+            return editor(asked)
+        held(asked)
+        return Said("", call=ToolCall("Bash", {"command": writing()}))
+
+    place.server.model, fleet = model, place.fleet
+    fields = {"planner": "claude-code", "pipeline": {"generate": ["sed"]}, "budget": {"usd": 20}}
+    job_id = fleet.submit(place.job(goal=f"RUN {writing('b')}", **fields))
+    until(lambda: bool(held.held), "the planner has the error")
+    fleet["claude-code"].kill()
+    held.release.set()
+    fleet["claude-code"].start()
+    job = fleet.ended(job_id)
+    assert job.status == "succeeded" and job.published is not None, job.reason
+    assert place.files(job.published.branch) == FILES | {"a": b"one\n", "b": b"one\n"}
+    assert job.ledger.spent.usd > 0
+
+    path = place.directory / "plan.yaml"
+    fleet.convoy("plan", "--job", job_id, "--file", str(path)).good()
+    assert [task.needs for task in load(path).tasks] == [("a",), ()]

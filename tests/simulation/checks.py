@@ -5,12 +5,14 @@ from collections.abc import Iterator
 
 import msgspec
 
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Event, Strategy
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.step import Dispatch
 from codeconvoy.schemas.job.waits import next_wait
-from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobFinished, JobStatus
-from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord
+from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobFinished, JobStatus, RoundAnswered
+from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.detector.answers import DETECTOR
@@ -31,6 +33,7 @@ def problems(fleet: SimFleet) -> list[str]:
         _ends,
         _answers,
         _waits,
+        _needs,
         _prompt,
         _states,
         _line,
@@ -107,6 +110,30 @@ def _waits(fleet: SimFleet, folded: Folded) -> Iterator[str]:
         jobs[fact.job_id] = job
         if job.spec is not None and not job.ended and next_wait(job) is None:
             yield f"{fact.job_id} waits for ever after {type(fact.payload).__name__}, fact {job.facts}"
+
+
+def _needs(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+    """No task is dispatched before its needs have landed, and its agent's snapshot includes them."""
+    must_see: dict[str, int] = {}
+    for plan in fleet.plan.jobs:
+        needs = {task.goal: task.needs for task in plan.spec.tasks if task.needs}
+        job, landed = JobState(job_id=plan.job_id), dict[str, int]()
+        for fact in (one for one in folded.facts if needs and one.job_id == plan.job_id):
+            if isinstance(ended := fact.payload, RoundAnswered) and ended.answer.kind is AnswerKind.LANDED:
+                landed.setdefault(job.tasks[ended.task_id].task.goal, ended.answer.change)
+            job, commands = job_fold.fold(job, fact)
+            for task in (
+                one.task for one in commands if isinstance(one, Dispatch) and one.task.goal in needs
+            ):
+                if missing := [need for need in needs[task.goal] if need not in landed]:
+                    yield f"{task.goal} was dispatched before {missing}"
+                else:
+                    must_see[task.task_id] = max(landed[need] for need in needs[task.goal])
+    for record in folded.proposals.values():
+        if isinstance(record.payload, Proposed) and record.payload.snapshot < must_see.get(
+            record.task_id, -1
+        ):
+            yield f"task {record.task_id} has not seen change {must_see[record.task_id]}"
 
 
 def _prompt(fleet: SimFleet, folded: Folded) -> Iterator[str]:

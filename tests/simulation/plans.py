@@ -7,6 +7,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, OnMove, Pipeline, TaskKind, TaskSpec
 from tests.simulation.stubs import Moods, Repository
 from tests.simulation.world import Storm
@@ -135,11 +136,27 @@ def _job(
     again = Random(f"again {number} {at}")
     return JobPlan(
         key=f"job-{number}",
-        spec=spec,
+        spec=_with_order(Random(f"order {number} {at}"), spec),
         at=at,
         again_at=at + again.random() * 20 if again.random() < 0.3 else None,
         cancel_at=cancel_at,
     )
+
+
+def _with_order(random: Random, spec: JobSpec) -> JobSpec:
+    """Give the tasks of some jobs needs and priorities. A task's goal is its id."""
+    if random.random() < 0.6:
+        return spec
+    tasks = [
+        msgspec.structs.replace(task, id=f"t{i}", goal=f"t{i}", priority=random.choice((None, -1, 1)))
+        for i, task in enumerate(spec.tasks)
+    ]
+    for i in random.choices(range(len(tasks)), k=len(tasks)):
+        before = tasks[i]
+        tasks[i] = msgspec.structs.replace(before, needs=(*before.needs, random.choice(tasks).id))
+        if any(order_problems(tasks)):
+            tasks[i] = before
+    return msgspec.structs.replace(spec, tasks=tuple(tasks))
 
 
 def _with_merger(strategies: tuple[Strategy, ...], merging: bool) -> tuple[Strategy, ...]:

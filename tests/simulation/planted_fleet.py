@@ -115,6 +115,9 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         {"codeconvoy.schemas.workspace.state.Workspace.job": lambda workspace, job_id: OPEN},
         ["_nothing_open", "_line"],
     ),
+    "needs ignored": FleetBug(
+        {"codeconvoy.schemas.job.needs.unmet_needs": lambda job, state: ()}, ["_needs"]
+    ),
     "outputs lost": FleetBug(_NOT_AGAIN, ["_events"]),
     "contents dropped": FleetBug(
         {"codeconvoy.workers.projection.contents.Contents._read": read_nothing}, ["_snapshots"]

@@ -9,9 +9,10 @@ files, Python that does not parse, definitions that are gone. A role may add its
 import ast
 import re
 from collections.abc import Callable, Mapping, Sequence
-from itertools import chain
+from itertools import chain, islice
 from pathlib import PurePosixPath
 
+from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.tasks import EditWork, MergeWork, PlanWork, ReviewWork, TestWork
@@ -169,6 +170,7 @@ def plan_in_scope(context: Context, answer: Answer) -> tuple[str, ...]:
     found += [f"{path!r} is a directory: name files of it." for path in paths if path in directories]
     if len({(task.role, task.path) for task in tasks}) < len(tasks):
         found.append("A role has two tasks for one path: make them one.")
+    found += map(str, islice(order_problems(tasks), 20))
     return tuple(found[:20])
 
 

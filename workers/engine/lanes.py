@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from codeconvoy.schemas.topics import PRIORITY_HEADER
 from codeconvoy.workers.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.engine.done_offsets import Offsets
@@ -50,6 +51,14 @@ class Job:
         """Its partition and offset."""
         return self.record.partition, self.record.offset
 
+    @property
+    def priority(self) -> int:
+        """The priority in the record's header; 0 if that is missing or no number."""
+        try:
+            return int(self.record.headers.get(PRIORITY_HEADER, 0))
+        except ValueError:
+            return 0
+
 
 @dataclass(slots=True, eq=False)
 class Lane:
@@ -64,26 +73,46 @@ class Lane:
 
 
 class _Turns:
-    """Lanes that are ready: first come, first served within a partition, the partitions by turns. So the
-    tasks of a partition that was just taken over do not wait for all that was read of the others."""
+    """Lanes that are ready, the highest priority first.
+
+    A lane has the highest priority of its waiting tasks, since an urgent task can't pass those before it.
+    Equal lanes are served in order within a partition, and the partitions take turns. So the tasks of a
+    partition that was just taken over do not wait for all that was read of the others.
+    """
 
     def __init__(self) -> None:
-        self._partitions: dict[int, deque[Lane]] = {}
+        self._lines: dict[int, dict[int, deque[Lane]]] = {}
+        """By priority and partition."""
+        self._priorities: dict[Lane, int] = {}
 
     def append(self, lane: Lane) -> None:
         """Put a lane in line."""
-        self._partitions.setdefault(lane.key[0], deque()).append(lane)
+        priority = self._priorities[lane] = max(job.priority for job in lane.waiting)
+        self._lines.setdefault(priority, {}).setdefault(lane.key[0], deque()).append(lane)
+
+    def promote(self, lane: Lane, priority: int) -> None:
+        """Move a lane up if it is in line, and has received a task of a higher priority."""
+        if priority > self._priorities.get(lane, priority):
+            self._remove(lane)
+            self.append(lane)
 
     def next(self) -> Lane | None:
         """Take the lane whose turn it is, or None."""
-        if not self._partitions:
+        if not self._lines:
             return None
-        number = next(iter(self._partitions))
-        line = self._partitions.pop(number)
-        lane = line.popleft()
-        if line:
-            self._partitions[number] = line  # dicts keep their order: at the end
+        lane = next(iter(self._lines[max(self._lines)].values()))[0]
+        self._remove(lane)
         return lane
+
+    def _remove(self, lane: Lane) -> None:
+        priority = self._priorities.pop(lane)
+        partitions = self._lines[priority]
+        line = partitions.pop(lane.key[0])
+        line.remove(lane)
+        if line:
+            partitions[lane.key[0]] = line  # dicts keep their order: at the end
+        elif not partitions:
+            del self._lines[priority]
 
 
 class Lanes:
@@ -114,6 +143,7 @@ class Lanes:
         if lane is None:
             lane = self._lanes[key] = Lane(key)
         lane.waiting.append(job)
+        self._ready.promote(lane, job.priority)
         self.waiting += 1
         self.bytes += len(job.record.value)
         self._queue(lane)

@@ -8,6 +8,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from codeconvoy.schemas.topics import PRIORITY_HEADER
 from codeconvoy.workers.bus.protocol import Record, TopicPartition
 from codeconvoy.workers.engine.crash_counts import Attempt
 from codeconvoy.workers.engine.done_offsets import Offsets
@@ -30,9 +31,9 @@ class LanesMachine(RuleBasedStateMachine):
         self.now = 0.0
         self.unblocked: dict[tuple[int, str], float] = {}
 
-    @rule(key=KEYS, size=st.integers(0, 9))
-    def comes(self, key: tuple[int, str], size: int) -> None:
-        record = Record("t", key[0], self.offset, key[1], b"x" * size)
+    @rule(key=KEYS, size=st.integers(0, 9), priority=st.integers(-1, 1))
+    def comes(self, key: tuple[int, str], size: int, priority: int) -> None:
+        record = Record("t", key[0], self.offset, key[1], b"x" * size, {PRIORITY_HEADER: b"%d" % priority})
         self.lanes.add(Job(record, Assignment(TopicPartition("t", key[0]), Offsets(0))))
         self.expected.setdefault(key, deque()).append(self.offset)
         self.offset += 1
@@ -128,6 +129,18 @@ def test_partitions_take_turns() -> None:
             lanes.add(Job(record, Assignment(TopicPartition("t", partition), Offsets(0))))
     begun = [lane.key for _ in range(6) if (lane := lanes.next()) is not None]
     assert begun == [(0, "k0"), (1, "k47"), (0, "k1"), (1, "k48"), (0, "k2"), (1, "k49")]
+
+
+def test_the_highest_priority_gets_the_free_slot_and_a_key_keeps_its_order() -> None:
+    lanes, begun = Lanes(1), []
+    waiting = (0, "a", b"-1"), (0, "b", b"junk"), (1, "c", b"-5"), (0, "d", b"3"), (1, "c", b"9")
+    for offset, (partition, key, priority) in enumerate(waiting):
+        record = Record("t", partition, offset, key, b"", {PRIORITY_HEADER: priority})
+        lanes.add(Job(record, Assignment(record.at, Offsets(0))))
+    while (lane := lanes.next()) is not None and lane.running is not None:
+        begun.append(lane.running.record.offset)
+        lanes.give_back(lane)
+    assert begun == [2, 4, 3, 1, 0]
 
 
 def test_a_partition_that_stops_keeps_tasks_that_have_their_outputs() -> None:

@@ -1,0 +1,110 @@
+"""Jobs that a coding agent plans, and the job file that holds a finished plan."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import msgspec
+import yaml
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline, Retry
+from codeconvoy.schemas.roles import Role
+
+
+def to_be_planned(spec: JobSpec, agents: tuple[str, ...]) -> JobSpec:
+    """Return a job in which the first agent plans the goal, and all agents share the tasks."""
+    pipeline = replace(spec.pipeline, generate=tuple(dict.fromkeys(agents)))
+    return replace(spec, tasks=(), planner=agents[0], pipeline=pipeline, plans_goals=True)
+
+
+def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
+    """Record in a job whether its planner is a coding agent, since the fold can't look up roles.
+
+    Such a planner also does the tasks, unless the job names other roles. The default roles need a path.
+    """
+    if spec.planner not in roles or roles[spec.planner].needs_path:
+        return replace(spec, plans_goals=False)
+    given, default = spec.pipeline, Pipeline()
+    pipeline = replace(
+        given,
+        generate=(spec.planner,) if given.generate in ((), default.generate) else given.generate,
+        review=() if given.review == default.review else given.review,
+        test=() if given.test == default.test else given.test,
+    )
+    return replace(spec, pipeline=pipeline, plans_goals=True)
+
+
+def planning_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Yield the fields of a job that don't fit its planner."""
+    if spec.plan_only and not spec.planner:
+        yield BadInput("plan_only", "the job has no planner", "Set planner, or leave out plan_only")
+    if not spec.plans_goals:
+        return
+    if spec.files or spec.exclude:
+        reason = f"the planner {spec.planner!r} is a coding agent, which finds the files itself"
+        yield BadInput("files" if spec.files else "exclude", reason, "Name the files in the goal instead")
+    for i, name in enumerate(spec.pipeline.generate):
+        if name in roles and roles[name].needs_path:
+            reason = f"role {name!r} needs a path, and {spec.planner!r} plans tasks without one"
+            yield BadInput(f"pipeline.generate[{i}]", reason, "Use a coding agent")
+
+
+def planned_job(job: JobState) -> JobSpec:
+    """Return the job that carries out another job's plan.
+
+    Raises:
+        BadInput: that job has no plan.
+    """
+    if job.spec is None or job.planned is None:
+        raise BadInput("job", f"{job.job_id} has no plan", f"See its state: convoy watch {job.job_id}")
+    was_chosen = job.imported is not None and job.imported.choice is not None
+    return replace(
+        job.spec,
+        workspace="" if was_chosen else job.spec.workspace,
+        tasks=job.planned.tasks,
+        pipeline=replace(job.spec.pipeline, generate=()),
+        files=(),
+        exclude=(),
+        planner="",
+        plans_goals=False,
+        plan_only=False,
+        retry=Retry(),
+    )
+
+
+def job_file_text(spec: JobSpec) -> str:
+    """Return a job as YAML for a person to edit: without defaults, and with the tasks last."""
+    fields = _without_defaults(spec)
+    fields["tasks"] = [
+        dict(sorted(task.items(), key=lambda field: (field[0] != "id", field[0] == "goal")))
+        for task in fields.pop("tasks", ())
+    ]
+    return yaml.dump(fields, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=110)
+
+
+def _without_defaults(value: Any) -> Any:
+    if isinstance(value, msgspec.Struct):
+        return {
+            field.name: _without_defaults(inner)
+            for field in msgspec.structs.fields(value)
+            if (inner := getattr(value, field.name)) != field.default
+        }
+    return list(map(_without_defaults, value)) if isinstance(value, tuple) else msgspec.to_builtins(value)
+
+
+class _Dumper(yaml.SafeDumper):
+    """Writes a text of several lines as a block, and a list of names on one line."""
+
+    def represent_scalar(self, tag: str, value: str, style: str | None = None) -> yaml.ScalarNode:
+        if "\x85" in value:  # YAML reads it as a line feed unless it is escaped
+            style = '"'
+        elif "\n" in value:
+            style = "|"
+        return super().represent_scalar(tag, value, style)
+
+    def represent_sequence(
+        self, tag: str, sequence: Any, flow_style: bool | None = None
+    ) -> yaml.SequenceNode:
+        return super().represent_sequence(tag, sequence, all(isinstance(one, str) for one in sequence))

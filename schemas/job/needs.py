@@ -1,0 +1,92 @@
+"""Starts a task only after the tasks that it needs.
+
+A need is met when the needed task's unit is done, so its change has passed its reviews and tests. Tasks of
+one file share a unit, and there it is enough that the needed task has landed. If a need fails, the task is
+skipped, and so are its own dependants.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.job.stages import advance, edit_unit_id
+from codeconvoy.schemas.job.state import Happening, JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Dispatch, Step
+from codeconvoy.schemas.job_spec import TaskKind, TaskSpec
+
+
+def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
+    """Give the tasks that were just created their names and priorities, and hold back those with needs."""
+    if not any(spec.id or spec.needs or spec.priority is not None for spec in specs):
+        return
+    listed = dict(_created_tasks(step, specs))
+    named = {spec.id: task_id for task_id, spec in listed.items()}
+    needs: dict[str, tuple[str, ...]] = {}
+    dependants: dict[str, list[str]] = {task_id: [] for task_id in listed}
+    priorities: dict[str, int] = {}  # by unit, so that the tasks of one file keep their order
+    for task_id, spec in listed.items():
+        needs[task_id] = tuple(named[need] for need in dict.fromkeys(spec.needs) if need in named)
+        for need in needs[task_id]:
+            dependants[need].append(task_id)
+        unit, own = step.tasks[task_id].unit, step.spec.priority if spec.priority is None else spec.priority
+        priorities[unit] = max(own, priorities.get(unit, own))
+    for task_id, spec in listed.items():
+        state = step.tasks[task_id]
+        state = replace(state, name=spec.id, needs=needs[task_id], dependants=tuple(dependants[task_id]))
+        task = replace(state.task, priority=priorities[state.unit])
+        step.put_task(replace(state, task=task, is_blocked=bool(state.needs) and state.status.is_open))
+    for task_id in step.by_priority(step.take_dispatched(lambda task: task.task_id in listed)):
+        if step.tasks[task_id].is_blocked:
+            step.hold(task_id)
+        else:
+            step.commands.append(Dispatch(step.tasks[task_id].task))
+
+
+def _created_tasks(step: Step, specs: Sequence[TaskSpec]) -> Iterator[tuple[str, TaskSpec]]:
+    """Yield each spec with its task's id. Tests that an earlier job has finished have no task."""
+    authors = {unit.unit_id: iter(unit.authors) for unit in step.units.values()}
+    testers = (unit.tester for unit in step.units.values() if unit.is_test)
+    for number, spec in enumerate(specs, 1):
+        if task_id := next(testers if spec.kind is TaskKind.TEST else authors[edit_unit_id(spec, number)]):
+            yield task_id, spec
+
+
+def follow_needs(step: Step, before: JobState) -> None:
+    """Start or skip the tasks whose needs have ended in this step."""
+    if step.job.ends_as is None:
+        while step.affected:
+            affected, step.affected = step.affected, []
+            for task_id in step.by_priority(dict.fromkeys(affected)):
+                _start_or_skip(step, step.tasks[task_id])
+    elif before.ends_as is None:
+        for state in list(step.tasks.values()):
+            if state.waits_for_needs:
+                step.abandon(state.task.task_id)
+
+
+def _start_or_skip(step: Step, state: TaskState) -> None:
+    if not state.waits_for_needs:
+        return
+    unmet = unmet_needs(step, state)
+    if not unmet:
+        step.put_task(replace(state, is_blocked=False))
+        step.release(state.task.task_id)
+    elif failed := next((need for need in unmet if _has_ended(step, state, need)), None):
+        outcome = "was skipped" if failed.status is TaskStatus.SKIPPED else "failed"
+        step.move(state, Happening.SKIP, reason=f"it needs {failed.name!r}, which {outcome}")
+        advance(step, state.unit)
+
+
+def unmet_needs(job: JobState | Step, state: TaskState) -> Sequence[TaskState]:
+    """Return the tasks that a task needs and that are not done."""
+
+    def is_met(need: TaskState) -> bool:
+        if need.unit == state.unit:
+            return need.status is TaskStatus.DONE
+        return job.units[need.unit].stage is Stage.DONE
+
+    return [need for task_id in state.needs if not is_met(need := job.tasks[task_id])]
+
+
+def _has_ended(step: Step, state: TaskState, need: TaskState) -> bool:
+    return not need.status.is_open if need.unit == state.unit else step.units[need.unit].stage.ended

@@ -1,0 +1,69 @@
+"""Validates the ids, needs and priorities of tasks, whether a job file lists them or a planner."""
+
+import difflib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from graphlib import CycleError, TopologicalSorter
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import MAX_PRIORITY, TaskKind, TaskSpec
+
+MAX_ID_CHARS = 100
+MAX_CYCLE_SHOWN = 12
+_ID = re.compile(rf"\w[\w.-]{{0,{MAX_ID_CHARS - 1}}}")
+
+
+def order_problems(tasks: Sequence[TaskSpec]) -> Iterator[BadInput]:
+    """Yield everything that prevents putting the tasks in order."""
+    positions: dict[str, int] = {}
+    for i, task in enumerate(tasks):
+        if task.id and positions.setdefault(task.id, i) != i:
+            reason = f"{task.id!r} is also the id of tasks[{positions[task.id]}]"
+            yield BadInput(f"tasks[{i}].id", reason, "Give each task its own id")
+        elif task.id and not _ID.fullmatch(task.id):
+            remedy = f"Use up to {MAX_ID_CHARS} letters, digits, '_', '-' and '.', and begin with a letter"
+            yield BadInput(f"tasks[{i}].id", f"{task.id[:MAX_ID_CHARS]!r} is not a valid id", remedy)
+        if abs(task.priority or 0) > MAX_PRIORITY:
+            remedy = f"Use {-MAX_PRIORITY} to {MAX_PRIORITY}"
+            yield BadInput(f"tasks[{i}].priority", f"{task.priority} is out of range", remedy)
+    for i, task in enumerate(tasks):
+        for n, need in enumerate(task.needs):
+            if need not in positions:
+                yield _unknown_id(f"tasks[{i}].needs[{n}]", need[:MAX_ID_CHARS], positions)
+    try:
+        _graph(tasks, positions).prepare()
+    except CycleError as error:
+        yield _cycle(tasks, error.args[1][::-1])
+
+
+def _edited_file(task: TaskSpec) -> str:
+    return task.path if task.kind is TaskKind.EDIT else ""
+
+
+def _graph(tasks: Sequence[TaskSpec], positions: Mapping[str, int]) -> TopologicalSorter[int | str]:
+    """Return the graph of waits. Its nodes are the positions of tasks, and the paths that they edit."""
+    graph = TopologicalSorter[int | str]()
+    for i, task in enumerate(tasks):
+        if own := _edited_file(task):
+            graph.add(own, i)
+        for needed in (positions[need] for need in task.needs if need in positions):
+            path = _edited_file(tasks[needed])
+            graph.add(i, needed if path in ("", own) else path)
+    return graph
+
+
+def _unknown_id(field: str, need: str, positions: Mapping[str, int]) -> BadInput:
+    close = difflib.get_close_matches(need, positions, 1)
+    remedy = f"Did you mean {close[0]}?" if close else "Set `id` on the task that must come first"
+    return BadInput(field, f"unknown task id {need!r}", remedy)
+
+
+def _cycle(tasks: Sequence[TaskSpec], nodes: Sequence[int | str]) -> BadInput:
+    members = [node for node in nodes[:-1] if isinstance(node, int)]
+    names = [tasks[i].id or f"tasks[{i}]" for i in members]
+    if len(names) > MAX_CYCLE_SHOWN:
+        names[MAX_CYCLE_SHOWN:] = ["…"]
+    reason = f"these tasks wait for each other in a cycle: {' → '.join([*names, names[0]])}"
+    if path := next((node for node in nodes if isinstance(node, str)), ""):
+        reason += f" (to need a task of {path!r} is to need all tasks of that file)"
+    return BadInput(f"tasks[{members[0]}].needs", reason, "Remove one of these needs")

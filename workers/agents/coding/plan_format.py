@@ -1,0 +1,80 @@
+"""The plan that a coding agent writes: the instructions for it, and its validation."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import compile_globs
+from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job_spec import TaskSpec
+
+MAX_PLANNED_TASKS = 200
+MAX_PLAN_BYTES = 250_000
+"""Half the limit of a job file, which must hold the plan."""
+
+_INSTRUCTIONS = """\
+Do not carry out this goal. Plan it: read the project, and split the goal into tasks for other coding \
+agents. Your own edits of the project are discarded.
+
+Write the plan as JSON to {path}, in this form:
+
+{{"tasks": [
+  {{"id": "storage", "goal": "Add a table for ..."}},
+  {{"id": "api", "goal": "Add an endpoint that ...", "needs": ["storage"]}}
+]}}
+
+- `id` is a short, unique name without spaces.
+- `goal` is all that the task's agent will be told. Begin with a line that could be a commit subject. Then \
+name the files, the interfaces that other tasks rely on, and how to tell that the task is done.
+- `needs` lists the tasks whose changes must have landed before this one starts. All other tasks run at the \
+same time, so list only real dependencies, and don't let such tasks edit the same lines.
+- `role` is optional, and one of: {roles}.
+- `writes` is optional: globs of the only files that the task may edit.
+
+Each task becomes one commit, and must leave the project's tests passing. Every task costs money, so use \
+few: one is enough for a small goal, and the limit is {limit}."""
+
+
+class _PlannedTask(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    goal: str
+    id: str = ""
+    needs: tuple[str, ...] = ()
+    role: str = ""
+    writes: tuple[str, ...] = ()
+
+
+class _Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    tasks: tuple[_PlannedTask, ...]
+
+
+def plan_instructions(path: str, roles: Sequence[str]) -> str:
+    """Return the text that follows the goal in a planner's first message."""
+    return _INSTRUCTIONS.format(path=path, roles=", ".join(roles), limit=MAX_PLANNED_TASKS)
+
+
+def parse_plan(content: bytes, roles: Sequence[str]) -> tuple[TaskSpec, ...]:
+    """Return the tasks of a plan. The roles take turns at tasks that name none.
+
+    Raises:
+        BadInput, msgspec.DecodeError: the plan is not valid.
+    """
+    if len(content) > MAX_PLAN_BYTES:
+        raise BadInput("tasks", f"the plan has more than {MAX_PLAN_BYTES:,} bytes", "Shorten the goals")
+    planned = msgspec.json.decode(content, type=_Plan).tasks
+    if not 1 <= len(planned) <= MAX_PLANNED_TASKS:
+        raise BadInput("tasks", f"the plan has {len(planned)} tasks", f"Plan 1 to {MAX_PLANNED_TASKS}")
+    tasks = []
+    for i, task in enumerate(planned):
+        role = task.role or roles[i % len(roles)]
+        if role not in roles:
+            raise BadInput(f"tasks[{i}].role", f"unknown role {role!r}", f"Use one of: {', '.join(roles)}")
+        if not task.goal.strip():
+            raise BadInput(f"tasks[{i}].goal", "it is empty", "Write what the agent should do")
+        if any("\0" in text for text in (task.goal, *task.writes)):
+            raise BadInput(f"tasks[{i}]", "it holds a zero byte", "Leave it out")
+        compile_globs(task.writes, f"tasks[{i}].writes")
+        tasks.append(TaskSpec(role=role, goal=task.goal, writes=task.writes, id=task.id, needs=task.needs))
+    for problem in order_problems(tasks):
+        raise problem
+    return tuple(tasks)

@@ -375,6 +375,52 @@ operations:
       $ref: '#/channels/dead_letters'
 components:
   schemas:
+    AcceptSpec:
+      title: AcceptSpec
+      description: Who tests and reviews each whole change before it lands.
+      type: object
+      properties:
+        tester:
+          description: The role that adds tests to the change.
+          type: string
+          default: ''
+        reviewers:
+          description: The roles that vote on the change, independently of each other.
+          type: array
+          items:
+            type: string
+          default: []
+        quorum:
+          description: 'The approvals that a change needs; 0: one from each reviewer.'
+          type: integer
+          default: 0
+        arbiter:
+          description: 'The role that decides a split vote, also one of `pipeline.review`; `human`: a person.'
+          type: string
+          default: ''
+        tests:
+          description: Globs of the files that a coding agent may write as the tester.
+          type: array
+          items:
+            type: string
+          default:
+          - test/
+          - tests/
+          - __tests__/
+          - spec/
+          - testdata/
+          - test_*
+          - '*_test.*'
+          - '*_spec.*'
+          - '*.test.*'
+          - '*.spec.*'
+          - '*Test.*'
+          - '*Tests.*'
+          - test.*
+          - tests.*
+          - conftest.py
+      required: []
+      additionalProperties: false
     Budget:
       title: Budget
       description: Caps of a job; 0 means no cap.
@@ -559,6 +605,29 @@ components:
           description: The planner is a coding agent, so the tasks will have no path. Set when the job is submitted.
           type: boolean
           default: false
+        accept:
+          $ref: '#/components/schemas/AcceptSpec'
+          default:
+            tester: ''
+            reviewers: []
+            quorum: 0
+            arbiter: ''
+            tests:
+            - test/
+            - tests/
+            - __tests__/
+            - spec/
+            - testdata/
+            - test_*
+            - '*_test.*'
+            - '*_spec.*'
+            - '*.test.*'
+            - '*.spec.*'
+            - '*Test.*'
+            - '*Tests.*'
+            - test.*
+            - tests.*
+            - conftest.py
       required:
       - repository
       additionalProperties: false

@@ -21,6 +21,8 @@ class AnswerKind(StrEnum):
     """The round was given up, or its job has ended."""
     CLOSED = "closed"
     """The job is closed: none of its proposals lands any more."""
+    HELD = "held"
+    """The proposal could land, but its job has to accept it first."""
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True):
@@ -58,3 +60,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The mistake in the job for which the round was voided."""
     check_output: str = ""
     """If the gate has sent the proposal back: the end of the failed check's output, never empty."""
+    held: int = -1
+    """The offset of the held proposal on `proposals`; -1 in other answers."""

@@ -68,6 +68,16 @@ class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="
     reason: str = ""
 
 
+class VoteCast(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.VoteCast"):
+    """A person decides a split vote."""
+
+    task_id: str
+    """The arbiter's task, which is about one version of one change."""
+    approved: bool
+    person: str
+    comment: str = ""
+
+
 class DispatchedRound(_Fact, frozen=True, kw_only=True):
     """A round of a task."""
 
@@ -255,6 +265,7 @@ FactPayload = (
     | JobRestored
     | TaskRestored
     | Queued
+    | VoteCast
 )
 
 

@@ -11,12 +11,19 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.votes import PERSON
 
 TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
 """Default deadlines of a round."""
 MAX_PARALLEL = 1_000
 MAX_PRIORITY = 1_000
 DEFAULT_STRATEGIES = (Strategy.THREE_WAY, Strategy.REWORK, Strategy.HUMAN)
+TEST_GLOBS = (
+    *("test/", "tests/", "__tests__/", "spec/", "testdata/"),
+    *("test_*", "*_test.*", "*_spec.*", "*.test.*", "*.spec.*", "*Test.*", "*Tests.*"),
+    *("test.*", "tests.*", "conftest.py"),
+)
+"""Where the common test frameworks keep their files."""
 
 
 class _Spec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -36,6 +43,38 @@ class Pipeline(_Spec, frozen=True, kw_only=True):
     """Approvals that a file needs to leave the review stage."""
     merge: str = "merger"
     """The role that merges if the strategy is `semantic`."""
+
+
+class AcceptSpec(_Spec, frozen=True, kw_only=True):
+    """Who tests and reviews each whole change before it lands."""
+
+    tester: str = ""
+    """The role that adds tests to the change."""
+    reviewers: tuple[str, ...] = ()
+    """The roles that vote on the change, independently of each other."""
+    quorum: int = 0
+    """The approvals that a change needs; 0: one from each reviewer."""
+    arbiter: str = ""
+    """The role that decides a split vote, also one of `pipeline.review`; `human`: a person."""
+    tests: tuple[str, ...] = TEST_GLOBS
+    """Globs of the files that a coding agent may write as the tester."""
+
+    @property
+    def holds(self) -> bool:
+        """Whether changes wait for a tester or for reviewers."""
+        return bool(self.tester or self.reviewers)
+
+    @property
+    def roles(self) -> tuple[str, ...]:
+        """The roles that need a worker."""
+        return tuple(
+            role for role in (self.tester, *self.reviewers, self.arbiter) if role not in ("", PERSON)
+        )
+
+    @property
+    def approvals_needed(self) -> int:
+        """The quorum, with its default filled in."""
+        return self.quorum or len(self.reviewers)
 
 
 class TaskKind(StrEnum):
@@ -182,6 +221,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     """End the job when its planner has answered, and run none of the tasks."""
     plans_goals: bool = False
     """The planner is a coding agent, so the tasks will have no path. Set when the job is submitted."""
+    accept: AcceptSpec = AcceptSpec()
 
     @property
     def round_seconds(self) -> int:

@@ -19,6 +19,7 @@ from codeconvoy.schemas.gate_records import (
 )
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.results import Result
+from codeconvoy.schemas.votes import Approval, Held
 
 IN_GIT = -1
 """In place of an offset: the content is not on the log, but in the repository."""
@@ -112,6 +113,8 @@ class Terms(_Record, frozen=True, kw_only=True):
     """The task can't be done again: instead of `rework` the strategy after it is tried."""
     is_gated: bool = False
     """If the workspace has a gate, the proposal joins its queue instead of landing unchecked."""
+    hold: bool = False
+    """Edits don't land: they are held until the job accepts them."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):
@@ -155,6 +158,10 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The offset of the queued record that the gate proposes again: with a stamp to land it, and without one
     because it no longer fits the head."""
     stamp: Stamp | None = None
+    extends: Held | None = None
+    """The held proposal to which a tester has added tests. This one has the edits of both, and is held."""
+    approval: Approval | None = None
+    """The votes by which the job has accepted these edits."""
 
 
 class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Unmerged"):

@@ -3,6 +3,7 @@
 import msgspec
 
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.votes import Held
 
 MAX_ANSWER_CHARS = 100_000
 """The length of a coding agent's final message that is kept."""
@@ -26,11 +27,15 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):
-    """A reviewer's vote on one file."""
+    """A reviewer's vote on one file, or on a held proposal."""
 
     approved: bool
     lens: str
     comments: tuple[str, ...] = ()
+    held: Held | None = None
+    """The proposal that the vote is about. It counts for no other."""
+    person: str = ""
+    """The voter's name, if the voter is a person."""
 
 
 class Tested(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Tested"):

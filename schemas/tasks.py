@@ -10,6 +10,7 @@ from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, StrategyOverride
 from codeconvoy.schemas.proposals import MergeTry, Terms
+from codeconvoy.schemas.votes import Approval, Ballot, Held
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -22,6 +23,16 @@ class EarlierProposal(_Part, frozen=True, kw_only=True):
     proposal: int
     """Offset of the record on `proposals`."""
     has_landed: bool = False
+
+
+class AddedTests(_Part, frozen=True, kw_only=True):
+    """An author's edits together with the tests that a tester has added to them."""
+
+    round: int
+    """The author's round. Its later drafts contain the tests already."""
+    held: Held
+    writes: tuple[str, ...]
+    """Globs of the tests, which the author may write from now on."""
 
 
 class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.EditWork"):
@@ -37,14 +48,47 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """Why earlier rounds were not accepted."""
     continues: tuple[str, ...] = ()
     """Tasks of earlier jobs whose work this one continues, the latest first."""
+    tests: AddedTests | None = None
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
-    """Vote on the job's changes to `path`."""
+    """Vote on the job's changes to `path`, or on a held proposal."""
 
     since: int
     """The change that the job began on, which is the base of the reviewed diff."""
     lens: str = "correctness"
+    held: Held | None = None
+    ballots: tuple[Ballot, ...] = ()
+    """The reviewers' split vote, if this is the arbiter's task."""
+    prepare: str = ""
+    """The job's `prepare` command, for the checkout of a coding agent."""
+
+
+class AddTestsWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.AddTestsWork"):
+    """Add tests to a held proposal."""
+
+    held: Held
+    writes: tuple[str, ...]
+    """Globs of the files that a coding agent may write."""
+    test_directory: str
+    """Where a model or a program puts its one test file."""
+    prepare: str = ""
+
+
+class TrialWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TrialWork"):
+    """Run the job's check on a held proposal to which tests were added."""
+
+    held: Held
+    untested: Held
+    """The same proposal without those tests."""
+    command: str
+    prepare: str = ""
+
+
+class ReleaseWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReleaseWork"):
+    """Propose an accepted proposal again, so that it lands."""
+
+    approval: Approval
 
 
 class TestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TestWork"):
@@ -157,6 +201,9 @@ Work = (
     | PublishWork
     | MergeWork
     | GateWork
+    | AddTestsWork
+    | TrialWork
+    | ReleaseWork
 )
 
 

@@ -227,7 +227,7 @@ def resolve(
         stdout().print(
             plain(f"{answer.kind}{more}" + (f", {published}" if published else "")), soft_wrap=True
         )
-    raise typer.Exit(0 if answer.kind is AnswerKind.LANDED else 1)
+    raise typer.Exit(0 if answer.kind in (AnswerKind.LANDED, AnswerKind.HELD) else 1)
 
 
 def _with_conflict(

@@ -32,17 +32,22 @@ from codeconvoy.orchestrator.cli.own_fleet import check_standing, running_fleet
 from codeconvoy.orchestrator.cli.run_options import RunOptions, spec_of_arguments, spec_of_file
 from codeconvoy.orchestrator.cli.starting_point import (
     AgentOption,
+    ArbiterOption,
     BudgetOption,
     CheckOption,
     NoPreflightOption,
     ParallelOption,
     PrepareOption,
+    QuorumOption,
+    ReviewOption,
+    TesterOption,
     UncommittedOption,
 )
 from codeconvoy.orchestrator.cli.worker_view import explain_standstill, server_lines
 from codeconvoy.orchestrator.fleet.connection import check_partitions, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.jobs.accept_checks import accept_warnings
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, short_goal
 from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
@@ -89,6 +94,10 @@ def run(
     workspace: Annotated[
         str, typer.Option(help="With goals: open or continue this workspace, with its own branch.")
     ] = "",
+    review: ReviewOption = None,
+    tester: TesterOption = None,
+    quorum: QuorumOption = None,
+    arbiter: ArbiterOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Run a job, and watch it to its end.
@@ -110,6 +119,10 @@ def run(
     options = RunOptions(
         agent=tuple(agent) if agent else None,
         plan=plan,
+        review=tuple(review) if review else None,
+        tester=tester,
+        quorum=quorum,
+        arbiter=arbiter,
         check=check,
         prepare=prepare,
         budget=budget,
@@ -335,6 +348,8 @@ def _preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
     settings = load_settings()
     known = roles_of(settings)
     looked = preview(job, known, settings.cache)
+    for warning in accept_warnings(looked.spec):
+        stderr().print(f"Warning: {plain(warning)}", soft_wrap=True)
     credentials = credentials_of(settings, known, os.environ)
     for name in roles_asked(looked.spec):
         try:

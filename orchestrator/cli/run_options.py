@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.cli.starting_point import choose_ref, project_defau
 from codeconvoy.orchestrator.jobs.job_file import load, spec_of_goals
 from codeconvoy.orchestrator.jobs.plans import to_be_planned
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, JobSpec
 from codeconvoy.schemas.paths import check_workspace
 
 _PATH = re.compile(r"\S*\.(?:ya?ml|json)|[\w~./-]*[./][\w-]+", re.ASCII)
@@ -31,6 +31,10 @@ class RunOptions:
     include_uncommitted: bool = False
     no_preflight: bool = False
     plan: bool = False
+    review: tuple[str, ...] | None = None
+    tester: str | None = None
+    quorum: int | None = None
+    arbiter: str | None = None
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -45,7 +49,21 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         spec = spec_of_file(Path(arguments[0]), options, cache)
     else:
         raise _no_job_file(arguments)
+    spec = msgspec.structs.replace(spec, accept=_accept_of(spec.accept, options))
     return msgspec.structs.replace(spec, preflight=spec.preflight and not options.no_preflight)
+
+
+def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
+    """Return a job's `accept`, overridden by the options."""
+    given = {
+        "reviewers": options.review,
+        "tester": options.tester,
+        "quorum": options.quorum,
+        "arbiter": options.arbiter,
+    }
+    return msgspec.structs.replace(
+        accept, **{key: value for key, value in given.items() if value is not None}
+    )
 
 
 def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:

@@ -22,6 +22,17 @@ AgentOption = Annotated[
     list[str] | None,
     typer.Option(metavar="NAME", help="The coding agent, such as claude-code. If repeated, they take turns."),
 ]
+ReviewOption = Annotated[
+    list[str] | None,
+    typer.Option(metavar="ROLE", help="Reviews each change before it lands. If repeated, they vote."),
+]
+TesterOption = Annotated[str | None, typer.Option(metavar="ROLE", help="Adds tests to each change.")]
+QuorumOption = Annotated[
+    int | None, typer.Option(min=1, metavar="N", help="Approvals that a change needs. Default: all.")
+]
+ArbiterOption = Annotated[
+    str | None, typer.Option(metavar="ROLE", help="Decides a split vote. With `human`, you do.")
+]
 CheckOption = Annotated[
     str | None, typer.Option(metavar="COMMAND", help="The result must pass this command.")
 ]

@@ -8,6 +8,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
+from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.llm.provider import Credentials
@@ -23,6 +24,7 @@ from codeconvoy.workers.tasks.coding.runs import Tools
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.git.git_tasks import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
 from codeconvoy.workers.tasks.runner_tasks import RunnerTasks
 from codeconvoy.workers.tasks.task_handler import TaskHandler
@@ -37,7 +39,13 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
         return parts.handler(MergeTasks(parts.files, parts.records))
     assert role == RUNNER_ROLE, role
     outputs = CommandOutputs(parts.writer, parts.redact)
-    runner = RunnerTasks(parts.files, parts.agent_id, _preparations(parts), outputs=outputs)
+    runner = RunnerTasks(
+        parts.files,
+        parts.agent_id,
+        _preparations(parts),
+        outputs=outputs,
+        held=HeldProposals(parts.files, parts.records),
+    )
     return parts.handler(runner)
 
 
@@ -75,7 +83,8 @@ def _coding_agent_handler(
     )
     tools = Tools(
         program,
-        role.prompt,
+        # The default for models asks for Python's unittest, whatever the project uses.
+        "" if role.prompt == DEFAULT_PROMPTS[RoleKind.TEST] else role.prompt,
         parts.workspaces,
         parts.records,
         Checkouts(parts.files),
@@ -86,6 +95,7 @@ def _coding_agent_handler(
         parts.agent_id,
         parts.redact,
         UserSetup(os.environ, parts.own_machine),
+        lens=role.lens,
     )
     return parts.handler(CodingAgentTasks(tools))
 

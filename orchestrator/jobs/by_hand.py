@@ -20,7 +20,9 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Terms
+from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.projection.projector import WORKSPACES
 from codeconvoy.workers.projection.record_reader import RecordReader
 from codeconvoy.workers.projection.workspace_fields import round_field, round_in
@@ -34,8 +36,6 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 ANSWER_SECONDS = 60.0
 """How long an answer is waited for; it may be merged meanwhile."""
-PERSON = "human"
-"""The role of a proposal that a person makes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,8 +84,8 @@ async def _with_files(log: RecordReader, conflict: OpenConflict) -> OpenConflict
 
 
 def waits(state: TaskState) -> bool:
-    """Whether a task waits for a person."""
-    return state.status is TaskStatus.HUMAN
+    """Whether a task waits for a person to resolve its conflict."""
+    return state.status is TaskStatus.HUMAN and not awaits_vote(state)
 
 
 def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
@@ -226,6 +226,7 @@ def choose(opened: Opened, choice: Choice, *, force: bool = False) -> Proposed:
 def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapping[str, bytes]) -> Proposed:
     files = dict(opened.merged.files) | {path: entry for path, entry in chosen.items() if entry is not None}
     merged = MergedTree(files, opened.merged.merged, ())
+    needs_review = opened.proposed.terms.hold or opened.proposed.approval is not None
     known = {**opened.sides.contents, **contents}
     return msgspec.structs.replace(
         opened.proposed,
@@ -233,7 +234,8 @@ def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapp
         edits=merged_edits(opened.proposed, opened.sides.now, merged, known),
         carried=(),
         reads=(),
-        terms=Terms(strategies=(Strategy.THREE_WAY,), goal=opened.proposed.terms.goal),
+        terms=Terms(strategies=(Strategy.THREE_WAY,), goal=opened.proposed.terms.goal, hold=needs_review),
+        approval=None,
         merge=None,
         role=PERSON,
         usage=None,
@@ -281,5 +283,9 @@ async def _answer_to_job(fleet: Fleet, conflict: OpenConflict) -> Answer | None:
         return None
     if state.status is TaskStatus.DONE:
         return Answer(kind=AnswerKind.LANDED, change=state.change)
+    if state.status.is_open and state.acceptance is not None:
+        return Answer(
+            kind=AnswerKind.HELD, change=state.acceptance.held.snapshot, reason="it lands after its review"
+        )
     kind = AnswerKind.SENT_BACK if state.status.is_open else AnswerKind.VOID
     return Answer(kind=kind, change=state.change, reason=state.reason)

@@ -7,7 +7,7 @@ import msgspec
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.jobs.by_hand import ANSWER_SECONDS, PERSON
+from codeconvoy.orchestrator.jobs.by_hand import ANSWER_SECONDS
 from codeconvoy.orchestrator.jobs.submit import user_name
 from codeconvoy.orchestrator.jobs.undo import publish
 from codeconvoy.schemas import ids
@@ -18,6 +18,7 @@ from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import LeftOut, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import SeenFile

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from codeconvoy.orchestrator.jobs.accept_checks import accept_problems
 from codeconvoy.orchestrator.jobs.job_yaml import MAX_BYTES, did_you_mean, parse
 from codeconvoy.orchestrator.jobs.plans import planning_problems
 from codeconvoy.schemas.errors import BadInput
@@ -139,7 +140,9 @@ def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     planner = (spec.planner,) if spec.planner else ()
     tasks = (task.role for task in spec.tasks)
     merger = (stages.merge,) if _merges(spec) else ()
-    return tuple(dict.fromkeys((*planner, *edits, *tasks, *stages.review, *stages.test, *merger)))
+    return tuple(
+        dict.fromkeys((*planner, *edits, *tasks, *stages.review, *stages.test, *merger, *spec.accept.roles))
+    )
 
 
 def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -172,6 +175,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from order_problems(spec.tasks[:MAX_TASKS_PER_JOB])
     yield from planning_problems(spec, roles)
     yield from _pipeline(spec, roles)
+    yield from accept_problems(spec, roles)
     yield from _strategies(spec)
     yield from _merge(spec, roles)
     yield from _limits(spec)

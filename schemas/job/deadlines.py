@@ -10,6 +10,7 @@ from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, queued
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobStatus, MergeBegun, TaskDelayed, TaskDispatched
 from codeconvoy.schemas.proposals import Unmerged
+from codeconvoy.schemas.votes import PERSON
 
 
 def current(step: Step, task_id: str, round_: int) -> TaskState | None:
@@ -80,7 +81,9 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
 def _waits_for_people(step: Step) -> bool:
     """Whether nothing else is left to do. Their time is not the job's: it has a deadline of its own."""
     waiting = [state for state in step.tasks.values() if state.status.is_open and not state.is_blocked]
-    return bool(waiting) and all(state.waits_for_person for state in waiting)
+    return bool(waiting) and all(
+        state.waits_for_person or state.status is TaskStatus.HELD for state in waiting
+    )
 
 
 def _on_late_merge(step: Step, state: TaskState) -> None:
@@ -102,6 +105,8 @@ def _on_late_merge(step: Step, state: TaskState) -> None:
 
 def _why_late(step: Step, state: TaskState) -> str:
     spec = step.spec
+    if state.task.role == PERSON:
+        return f"nobody decided within {spec.human.deadline_seconds} s"
     if state.waits_for_person:
         return f"no person resolved the conflict within {spec.human.deadline_seconds} s"
     last = state.troubles[-1]

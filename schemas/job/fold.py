@@ -19,6 +19,7 @@ from codeconvoy.schemas import budget
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.acceptance import advance_acceptance, on_held
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_close_answered
 from codeconvoy.schemas.job.gate import check_feedback, on_queued, publish_landed
@@ -31,6 +32,7 @@ from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import Happening, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Command, Step, more, strategies_for
+from codeconvoy.schemas.job.voting import on_vote_cast
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import (
     CallBegun,
@@ -50,9 +52,11 @@ from codeconvoy.schemas.job_facts import (
     TaskDelayed,
     TaskDispatched,
     TaskRestored,
+    VoteCast,
 )
 from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import EarlierProposal, Task, TestWork
+from codeconvoy.schemas.votes import PERSON
 
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
@@ -97,6 +101,9 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             _on_answered(step, payload)
         case DeadlinePassed():
             on_deadline(step, payload, timestamp)
+        case VoteCast() if state := on_vote_cast(step, payload):
+            advance_acceptance(step, state.author)
+            advance(step, state.unit)
         case TaskDelayed():
             on_delayed(step, payload)
         case CloseAnswered():
@@ -139,8 +146,13 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
         _on_landed(step, state, fact)
     elif answer.check_output:
         _on_check_failed(step, state, answer)
+    elif answer.kind is AnswerKind.HELD:
+        for strategy in filter(None, (state.strategy, state.merge.merge.strategy if state.merge else None)):
+            _count_strategy(step, strategy, is_resolved=True)
+        on_held(step, state, answer)
     else:
         _on_not_landed(step, state, answer)
+    advance_acceptance(step, state.author)
 
 
 def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
@@ -322,6 +334,10 @@ def _try_again(step: Step, state: TaskState, reason: str, answer: Answer | None 
 
 def _may_help(state: TaskState, answer: Answer) -> bool:
     """Whether another round may come to more."""
+    if state.task.role == PERSON:
+        return False
+    if state.author:  # another try costs less than the author's work, which would be wasted
+        return True
     match answer.kind:
         case AnswerKind.VOID:
             return answer.is_retryable

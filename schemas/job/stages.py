@@ -18,10 +18,12 @@ from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step, more
 from codeconvoy.schemas.job.test_paths import test_path_for
+from codeconvoy.schemas.job.voting import ask_arbiter, ballots_of
 from codeconvoy.schemas.job_spec import RetriedTask, TaskKind, TaskSpec
 from codeconvoy.schemas.proposals import Judged
 from codeconvoy.schemas.results import Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import EditWork, RevertWork, ReviewWork, RunWork, TestWork
+from codeconvoy.schemas.votes import Decision, decide
 
 ENOUGH_RUNS = 2
 """Test runs that fail for one cause in the sandbox, and none that shows anything, before no more tests are
@@ -172,7 +174,11 @@ def _review(step: Step, unit: Unit) -> None:
 def _after_review(step: Step, unit: Unit, states: Sequence[TaskState]) -> None:
     votes = [(state.result, state.change) for state in states if isinstance(state.result, Reviewed)]
     approved = [change for vote, change in votes if vote.approved]
-    if len(approved) >= step.spec.pipeline.quorum:
+    decision = decide(ballots_of(states), step.spec.pipeline.quorum, bool(step.spec.accept.arbiter))
+    if decision is Decision.SPLIT:
+        step.put_unit(unit, tasks=(*unit.tasks, ask_arbiter(step, states)))
+        return
+    if decision is Decision.ACCEPTED:
         _test(step, msgspec.structs.replace(unit, reviewed=min(approved)))
         return
     comments = [comment for vote, _ in votes if not vote.approved for comment in vote.comments]

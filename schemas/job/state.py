@@ -23,6 +23,7 @@ from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.results import Imported, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
+from codeconvoy.schemas.votes import PERSON, Approval, Held
 
 GIT_ROLE = "git"
 RUNNER_ROLE = "runner"
@@ -44,6 +45,8 @@ class TaskStatus(StrEnum):
     """Files that it edits have changed since its snapshot: a worker merges its proposal."""
     QUEUED = "queued"
     """Its proposal waits for the gate's check."""
+    HELD = "held"
+    """Its proposal waits for the tester, the reviewers or the arbiter."""
     LAST_CALL = "last_call"
     """Its deadline has passed. A result that is stored already is still taken."""
     HUMAN = "human"
@@ -73,6 +76,8 @@ class Happening(StrEnum):
     LATE = "deadline passed"
     GIVE_UP = "job gives up"
     LANDED = "landed"
+    REVIEW = "proposal held"
+    ACCEPT = "accepted"
     AGAIN = "next round"
     ASK = "next round, by a person"
     FAIL = "no round left"
@@ -83,6 +88,7 @@ _OVER = (TaskStatus.DONE, TaskStatus.FAILED, TaskStatus.CANCELLED, TaskStatus.SK
 _OPEN = tuple(status for status in TaskStatus if status.is_open)
 _ANSWERED: Mapping[Happening, TaskStatus] = {
     Happening.LANDED: TaskStatus.DONE,
+    Happening.REVIEW: TaskStatus.HELD,
     Happening.AGAIN: TaskStatus.DISPATCHED,
     Happening.ASK: TaskStatus.HUMAN,
     Happening.FAIL: TaskStatus.FAILED,
@@ -103,6 +109,7 @@ TRANSITIONS: Mapping[tuple[TaskStatus, Happening], TaskStatus] = {
     (TaskStatus.LAST_CALL, Happening.ENQUEUE): TaskStatus.QUEUED,
     (TaskStatus.HUMAN, Happening.ENQUEUE): TaskStatus.QUEUED,
     (TaskStatus.QUEUED, Happening.LATE): TaskStatus.QUEUED,
+    (TaskStatus.HELD, Happening.ACCEPT): TaskStatus.MERGING,
     (TaskStatus.DISPATCHED, Happening.LATE): TaskStatus.LAST_CALL,
     (TaskStatus.MERGING, Happening.LATE): TaskStatus.MERGING,
     (TaskStatus.LAST_CALL, Happening.LATE): TaskStatus.VOIDED,
@@ -140,6 +147,17 @@ def merge_role(terms: Terms, strategy: Strategy) -> str:
 
 class _State(msgspec.Struct, frozen=True, kw_only=True):
     """Base of the parts of a job's state: immutable, by keyword only."""
+
+
+class Acceptance(_State, frozen=True, kw_only=True):
+    """The progress of a held proposal."""
+
+    held: Held
+    round: int
+    """The round in which the author made the edits."""
+    tasks: tuple[str, ...] = ()
+    """The tasks of the present step: the tester, the run of its tests, or the reviewers and the arbiter."""
+    approval: Approval | None = None
 
 
 class TaskState(_State, frozen=True, kw_only=True):
@@ -191,6 +209,12 @@ class TaskState(_State, frozen=True, kw_only=True):
     """The task ids of the tasks that need this one."""
     is_blocked: bool = False
     """The task's needs have not been met, so it was never dispatched."""
+    acceptance: Acceptance | None = None
+    """Set from the moment that its proposal is held until the agent works again."""
+    author: str = ""
+    """The task whose held proposal this task tests or reviews."""
+    free_rounds: int = 0
+    """Rounds that don't count against the job's `max_rounds`."""
 
     @property
     def waits_for_needs(self) -> bool:
@@ -200,7 +224,8 @@ class TaskState(_State, frozen=True, kw_only=True):
     @property
     def waits_for_person(self) -> bool:
         """Whether the round waits for a person, or for the void that ends the wait for a resolution."""
-        is_given_up = self.status is TaskStatus.VOIDED and self.strategy is Strategy.HUMAN
+        is_personal = self.strategy is Strategy.HUMAN or self.task.role == PERSON
+        is_given_up = self.status is TaskStatus.VOIDED and is_personal
         return self.status is TaskStatus.HUMAN or is_given_up
 
 

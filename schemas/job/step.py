@@ -27,7 +27,7 @@ from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
-from codeconvoy.schemas.tasks import EditWork, MergeWork, Task, TestWork, Work
+from codeconvoy.schemas.tasks import EditWork, MergeWork, ReleaseWork, Task, TestWork, Work
 
 MAX_FEEDBACK = 5
 MAX_FEEDBACK_CHARS = 20_000
@@ -173,6 +173,7 @@ class Step:
         goal: str = "",
         reads: tuple[str, ...] = (),
         earlier: RetriedTask | None = None,
+        author: str = "",
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec, goal = self.spec, goal or self.spec.goal
@@ -184,6 +185,7 @@ class Step:
             deadline_seconds=spec.round_seconds,
             budget=spec.budget,
             is_gated=self.job.is_gated and not path,
+            hold=spec.accept.holds and kind_of(work).is_authored,
         )
         task = Task(
             task_id=task_id,
@@ -203,7 +205,9 @@ class Step:
             directory=spec.directory,
             work=work,
         )
-        state = self._with_last_round(TaskState(task=task, unit=unit, deadline=self.no_deadline_yet))
+        state = self._with_last_round(
+            TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)
+        )
         if earlier is not None:
             state = msgspec.structs.replace(state, changed=earlier.changed)
             if earlier.is_done:
@@ -239,7 +243,7 @@ class Step:
         task = msgspec.structs.replace(
             task, round=task.round + 1, after=self.job.change, former=state.former, work=work
         )
-        return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None))
+        return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None, acceptance=None))
 
     def _with_last_round(self, state: TaskState) -> TaskState:
         """The task, with terms that name its last round."""
@@ -259,7 +263,7 @@ class Step:
         kind = kind_of(state.task.work)
         if state.is_blocked or (self.job.ends_as is not None and not kind.survives_cancel):
             return False
-        more = kind.extra_rounds + min(state.overtaken, MAX_OVERTAKEN)
+        more = kind.extra_rounds + state.free_rounds + min(state.overtaken, MAX_OVERTAKEN)
         return state.task.round < self.spec.max_rounds + more
 
     def void(self, state: TaskState) -> None:
@@ -308,7 +312,7 @@ class Step:
 
 def queued(state: TaskState) -> Task:
     """A task as its worker gets it: the merge of its proposal, if that is waited for. If its last proposal is
-    to land over whatever has changed, a merge worker proposes it again."""
+    accepted, or is to land over whatever has changed, a merge worker proposes it again."""
     task, former, begun = state.task, state.task.former, state.merge
     if begun is not None and state.status is TaskStatus.MERGING:
         return msgspec.structs.replace(
@@ -319,6 +323,8 @@ def queued(state: TaskState) -> Task:
             former=None,
             work=MergeWork(proposal=begun.proposal, merge=begun.merge, files=begun.files, tried=begun.tried),
         )
+    if state.acceptance is not None and (approval := state.acceptance.approval) is not None:
+        return msgspec.structs.replace(task, role=MERGE_ROLE, work=ReleaseWork(approval=approval))
     if state.strategy is not Strategy.LAST_WRITER_WINS or former is None:
         return task
     return msgspec.structs.replace(

@@ -49,6 +49,9 @@ _KINDS: Mapping[type[tasks.Work], Kind] = {
     tasks.EditWork: Kind(results.Worked, is_stored=True, is_authored=True),
     tasks.TestWork: Kind(results.Worked, is_stored=True, is_authored=True),
     tasks.ReviewWork: Kind(results.Reviewed, is_stored=True, is_judgement=True),
+    tasks.AddTestsWork: Kind(results.Worked, is_stored=True),
+    tasks.TrialWork: Kind(results.Tested, RUNNER_ROLE, is_stored=True),
+    tasks.ReleaseWork: Kind(results.Worked, MERGE_ROLE),
     tasks.PlanWork: Kind(results.Planned, is_stored=True, is_essential=True),
     tasks.RunWork: Kind(results.Tested, RUNNER_ROLE, is_stored=True, is_judgement=True),
     tasks.CheckWork: Kind(

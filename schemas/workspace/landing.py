@@ -7,7 +7,7 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
 2. `Void` ends a round. What is unsafe or too large is refused.
 3. With strong consistency, a proposal is sent back if a file that its author had read has changed since.
 4. A proposal lands whole, as the next change, if every file that it edits holds what its author found there,
-   or already what the author made of it.
+   or already what the author made of it. If its job has yet to accept it, it is held instead.
 5. Otherwise it is merged by the first of its strategies, in a worker; its merged form is a proposal for the
    same round. The next strategy is tried if that fails, or comes too late five times in a row. If the next
    one is a rework, or none is left, the proposal is sent back. In a task's last round a rework is skipped.
@@ -42,6 +42,7 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.results import Checked, Published, Reviewed, Tested
 from codeconvoy.schemas.workspace import gate
+from codeconvoy.schemas.workspace.holding import must_hold
 from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, folded, levels
 from codeconvoy.schemas.workspace.proposal_checks import check_proposal
 from codeconvoy.schemas.workspace.state import (
@@ -237,6 +238,8 @@ def _on_proposed(
 ) -> tuple[Workspace, Verdict]:
     try:
         check_proposal(proposed, workspace)
+        if proposed.extends is not None:  # conflicts are left to the author's task
+            return _hold(workspace, record, known, offset)
         stale = _stale_reads(workspace, proposed)
         is_judgement = isinstance(proposed.result, Reviewed | Tested)
         if stale and (is_judgement or proposed.terms.consistency is Consistency.STRONG):
@@ -250,6 +253,14 @@ def _on_proposed(
         return _on_conflict(workspace, record, known, proposed, offset)
     except BadInput as bad:
         return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(bad)))
+
+
+def _hold(
+    workspace: Workspace, record: ProposalRecord, known: Round, offset: int
+) -> tuple[Workspace, Verdict]:
+    return _settle(
+        workspace, record, known, Answer(kind=AnswerKind.HELD, change=workspace.changes, held=offset)
+    )
 
 
 def _stale_reads(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
@@ -290,11 +301,13 @@ def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bo
 def _accept(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed, offset: int
 ) -> tuple[Workspace, Verdict]:
-    """Land a proposal that fits the head, or queue it for the gate.
+    """Land a proposal that fits the head, hold it for review, or queue it for the gate.
 
     Raises:
         BadInput: the name of a new file is taken.
     """
+    if must_hold(workspace, proposed):
+        return _hold(workspace, record, known, offset)
     is_gated = proposed.terms.is_gated and _has_gate(workspace) and not proposed.commit
     if not is_gated or proposed.stamp is not None or not (changed := _changed(workspace, proposed)):
         return _land(workspace, record, known, proposed, offset)

@@ -145,6 +145,8 @@ class CommandAgent(Agent):
             raise AgentError(f"{self._argv[0]}: its output is no answer: {error}{note}") from error
         if said.error:
             raise AgentError(f"{self._argv[0]}: {said.error}", retryable=said.retryable)
+        if context.change is not None and said.approved and said.edits:
+            raise AgentError(f"{self._argv[0]}: a reviewer that edits files can't approve")
         if said.text is not None:
             return read_answer(context, said.text)
         if said.regions is not None and context.merge is not None:
@@ -216,7 +218,7 @@ def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> byt
     `intents`. `former` is what the task proposed in an earlier round (or null): `has_landed`, `summary`,
     `files` as they were proposed, and `moved`, what others have changed since, by path. A file is `path`,
     `executable`, `content` (its text; null: absent), and if it is not plain UTF-8 also `encoding` and
-    `content_base64` (its bytes).
+    `content_base64` (its bytes). `diff` is the whole change under `accept` (else null).
     """
     task = context.task
     work = task.work
@@ -243,6 +245,7 @@ def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> byt
         "former": _former(context.former) if context.former else None,
         "regions": _regions(context.merge.partial) if context.merge else [],
         "intents": context.merge.intents if context.merge else [],
+        "diff": context.change.diff if context.change else None,
     }
     return msgspec.json.encode(document)
 

@@ -55,6 +55,16 @@ class EarlierWork:
 
 
 @dataclass(frozen=True, slots=True)
+class WholeChange:
+    """All files of a change that is tested or reviewed."""
+
+    before: tuple[SeenFile, ...]
+    after: tuple[SeenFile, ...]
+    """The same paths, in the same order."""
+    diff: str
+
+
+@dataclass(frozen=True, slots=True)
 class Context:
     """All that an agent is shown: files of one snapshot. It reads nothing else."""
 
@@ -72,6 +82,8 @@ class Context:
     """An outline of the repository, for a model. A hint, and no part of what was read."""
     snapshot: int = 0
     """The last change that the files hold."""
+    change: WholeChange | None = None
+    """The held proposal that is tested or reviewed. `file` and `base` are then one of its files."""
 
 
 @dataclass(frozen=True, slots=True)

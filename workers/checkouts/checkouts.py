@@ -27,6 +27,11 @@ class Checkouts:
         self.snapshots = Snapshots(files)
         self._writing = asyncio.Semaphore(_AT_ONCE)
 
+    @property
+    def files(self) -> FileReader:
+        """The reader of the workspaces."""
+        return self._files
+
     async def open(self, workspace: str, path: Path, number: int | None = None) -> Checkout:
         """Write a snapshot of a workspace to an empty directory.
 
@@ -71,7 +76,7 @@ class Checkouts:
         # A conflict is resolved in the same round, or by a person in a later one.
         has_landed = any(one.task_id == record.task_id and one.round >= record.round for one in changes)
         tree = await self.snapshots.read(workspace, draft.snapshot)
-        edits = [_change(edit, tree) for edit in draft.edits]
+        edits = [file_change(edit, tree) for edit in draft.edits]
         checkout = await self._write(workspace, path, with_edits(tree, edits if has_landed else ()))
         if not has_landed:
             await asyncio.to_thread(checkout.recall_edits, edits)
@@ -99,7 +104,7 @@ class Checkouts:
             )
         old = await self.snapshots.read(record.workspace, draft.snapshot)
         new = await self.snapshots.read(workspace, number)
-        edits = [_change(edit, old) for edit in draft.edits]
+        edits = [file_change(edit, old) for edit in draft.edits]
         return await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
 
     async def _write(self, workspace: str, path: Path, tree: SnapshotTree) -> Checkout:
@@ -128,7 +133,7 @@ class _Newer:
         }
 
 
-def _change(edit: Edit, tree: SnapshotTree) -> FileChange:
+def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
     """An edit as a checkout of its snapshot has it."""
     content = edit.content
     if content is None and edit.result is not None:  # only the mode has changed

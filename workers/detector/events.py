@@ -55,7 +55,7 @@ def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offse
                 yield make(path, EventType.CONFLICT_DETECTED, detected)
     elif answer.kind is AnswerKind.LANDED:
         yield from _landed(record, verdict, answer, make)
-    else:
+    elif answer.kind is not AnswerKind.HELD:
         for path in _unresolved(record, verdict, answer, before):
             failed = ResolutionFailed(reason=answer.reason, tried=answer.tried)
             yield make(path, EventType.RESOLUTION_FAILED, failed)

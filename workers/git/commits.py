@@ -128,11 +128,10 @@ class _Writer:
         """One commit of the stream."""
         change = landed.change
         seconds = min(max(change.timestamp // 1000, 0), _MAX_SECONDS)
-        role = _NOT_A_NAME.sub("-", change.role).strip("-.")[:_MAX_NAME] or "unknown"
         name, address = trailers.COMMITTER
         yield (
             f"commit {_REF}\nmark :{number}\n"
-            f"author {role} <{role}@{trailers.EMAIL_DOMAIN}> {seconds} +0000\n"
+            f"author {_address_of(change.role)} {seconds} +0000\n"
             f"committer {name} <{address}> {seconds} +0000\n"
         ).encode()
         yield from _data(_message(self.workspace, change).encode())
@@ -183,6 +182,11 @@ class _Writer:
         return found.data if isinstance(found, pygit2.Blob) else b""
 
 
+def _address_of(role: str) -> str:
+    name = _NOT_A_NAME.sub("-", role).strip("-.")[:_MAX_NAME] or "unknown"
+    return f"{name} <{name}@{trailers.EMAIL_DOMAIN}>"
+
+
 def _subject_and_body(change: Change) -> tuple[str, str]:
     """Split the message of a change. A change without one is described by its role and summary."""
     subject, _, body = change.message.strip().partition("\n")
@@ -207,6 +211,7 @@ def _message(workspace: str, change: Change) -> str:
             merged_by=change.merged_by or "",
         ),
         body,
+        [_address_of(reviewer) for reviewer in change.reviewed_by],
     )
 
 

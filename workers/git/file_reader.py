@@ -30,6 +30,11 @@ class FileReader:
         files = await self.fill(workspace, list(found.files.values()))
         return replace(found, files={file.path: file for file in files})
 
+    async def version(self, workspace: str, path: str, change: int) -> SeenFile:
+        """Return a file as a change left it, without its content."""
+        versions = await self.workspaces.versions(workspace, path)
+        return next((file for file in reversed(versions) if file.change <= change), SeenFile(path))
+
     async def fill(self, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
         """The same files, with the contents that they lack."""
         if not any(map(is_in_git, files)):

@@ -26,6 +26,7 @@ _UNPRINTABLE = re.compile(r"[\x00-\x20\x7f-\xa0\u2028\u2029\ud800-\udfff]+")
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
 _MISREAD = re.compile(r"(?im)^(?=Convoy-[a-z-]+\s*:|---(?:\s|$))")
 """Lines of a body that git would take for one of our trailers, or for the end of the message."""
+_REVIEWED = re.compile(r"(?im)^(?=Reviewed-by\s*:)")
 _TRAILER = re.compile(r"[A-Za-z0-9-]+: .+")
 _DIGEST = "Convoy-Digest"
 _KEYS = {
@@ -59,10 +60,13 @@ def one_line(text: str, limit: int) -> str:
     return line if len(line) <= limit else line[: limit - 1].rstrip() + "…"
 
 
-def message(subject: str, trailers: Trailers, body: str = "") -> str:
+def message(subject: str, trailers: Trailers, body: str = "", reviewers: Sequence[str] = ()) -> str:
     """The whole message of a commit. Trailers at the end of the body, such as a sign-off, stay trailers."""
     values = ((key, one_line(str(getattr(trailers, name)), 1_000)) for name, key in _KEYS.items())
-    lines = [f"{key}: {value}" for key, value in values if value]
+    lines = [f"Reviewed-by: {reviewer}" for reviewer in reviewers]
+    if reviewers:  # an author can't add to them
+        body = _REVIEWED.sub("> ", _CONTROL.sub("", body))
+    lines += [f"{key}: {value}" for key, value in values if value]
     if body := _MISREAD.sub("> ", _CONTROL.sub("", body)).lstrip("\n").rstrip():
         ends_in_trailers = all(map(_TRAILER.fullmatch, body.rpartition("\n\n")[2].split("\n")))
         lines.insert(0, body if ends_in_trailers else f"{body}\n")

@@ -125,6 +125,8 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
     proposed = record.payload
     if not verdict.changed or verdict.answer is None or not isinstance(proposed, Proposed):
         return None
+    approval = proposed.approval
+    merged_earlier = approval.merged_by if approval else None
     return Change(
         number=verdict.answer.change,
         offset=offset,
@@ -138,10 +140,11 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         snapshot=proposed.snapshot,
         commit=proposed.commit,
         taken_from=proposed.taken_from,
-        merged_by=proposed.merge.strategy if proposed.merge else None,
+        merged_by=proposed.merge.strategy if proposed.merge else merged_earlier,
         files=verdict.changed,
         message=proposed.message,
         stamp=proposed.stamp,
+        reviewed_by=approval.approvers if approval else (),
     )
 
 

@@ -70,6 +70,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The ref or result branch whose tip `commit` was."""
     stamp: Stamp | None = None
     """The change's place in a batch; None if it has not gone through a gate."""
+    reviewed_by: tuple[str, ...] = ()
+    """The reviewers and the arbiter who approved the change before it landed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,13 +69,15 @@ class ObjectStore:
             if delta.status is pygit2.enums.DeltaStatus.RENAMED
         }
 
-    def patch(self, base: Oid, side: Oid) -> bytes:
+    def patch(self, base: Oid, side: Oid, *, with_binary: bool = True) -> bytes:
         """What a side has changed, as `git diff` prints it. The contents of both trees must be held."""
-        return b"".join(patch.data for patch in self._diff(base, side) if patch is not None)
+        return b"".join(patch.data for patch in self._diff(base, side, with_binary) if patch is not None)
 
-    def _diff(self, base: Oid, side: Oid) -> pygit2.Diff:
+    def _diff(self, base: Oid, side: Oid, with_binary: bool = True) -> pygit2.Diff:
         trees = [self._repository[oid].peel(pygit2.Tree) for oid in (base, side)]
-        diff = trees[0].diff_to_tree(trees[1], flags=DiffOption.SHOW_BINARY)
+        diff = trees[0].diff_to_tree(
+            trees[1], flags=DiffOption.SHOW_BINARY if with_binary else DiffOption.NORMAL
+        )
         diff.find_similar()
         return diff
 

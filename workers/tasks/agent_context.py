@@ -48,9 +48,7 @@ class ContextReader:
 
     async def _as_of(self, workspace: str, path: str, change: int) -> SeenFile:
         """A file as a change left it."""
-        versions = await self.files.workspaces.versions(workspace, path)
-        held = [file for file in versions if file.change <= change]
-        (found,) = await self.files.fill(workspace, [held[-1] if held else SeenFile(path)])
+        (found,) = await self.files.fill(workspace, [await self.files.version(workspace, path, change)])
         return found
 
     async def _former(self, task: Task, paths: Sequence[str]) -> EarlierWork | None:

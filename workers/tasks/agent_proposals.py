@@ -83,9 +83,9 @@ def _result(task: Task, answer: Answer) -> Result:
     match task.work, answer:
         case PlanWork(), Plan(tasks=tasks):
             return Planned(tasks=tasks)
-        case ReviewWork(lens=lens), Vote(approved=approved, comments=comments):
+        case ReviewWork(lens=lens, held=held), Vote(approved=approved, comments=comments):
             cut = tuple(comment[:MAX_COMMENT_CHARS] for comment in comments[:MAX_COMMENTS])
-            return Reviewed(approved=approved, lens=lens, comments=cut)
+            return Reviewed(approved=approved, lens=lens, comments=cut, held=held)
         case EditWork(), Edits(reply=reply):
             return Worked(summary=reply)
         case TestWork(), Edits():

@@ -15,7 +15,8 @@ from typing_extensions import override
 from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.roles import Role
-from codeconvoy.schemas.tasks import PlanWork, ReviewWork, Task
+from codeconvoy.schemas.tasks import AddTestsWork, PlanWork, ReviewWork, Task
+from codeconvoy.schemas.votes import Held
 from codeconvoy.workers.agents.contract import Agent, Context
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
@@ -24,7 +25,9 @@ from codeconvoy.workers.projection.protocol import Change, Workspaces
 from codeconvoy.workers.projection.workspace_fields import file_field
 from codeconvoy.workers.repo_map.mapper import Mapper
 from codeconvoy.workers.tasks.agent_context import ContextReader
-from codeconvoy.workers.tasks.agent_proposals import propose
+from codeconvoy.workers.tasks.agent_proposals import proposal_of, propose
+from codeconvoy.workers.tasks.held_context import held_context
+from codeconvoy.workers.tasks.held_proposals import HeldProposals, with_tests
 from codeconvoy.workers.tasks.run_while import run_while
 from codeconvoy.workers.tasks.task_handler import Executor, is_awaited
 
@@ -61,6 +64,8 @@ class AgentTasks(Executor):
             task = msgspec.structs.replace(
                 task, work=msgspec.structs.replace(task.work, lens=self._role.lens)
             )
+        if isinstance(task.work, ReviewWork | AddTestsWork) and task.work.held is not None:
+            return await self._work_on_held(task, task.work.held)
         clock = asyncio.get_running_loop().time
         began = clock()
         for restarts in range(MAX_RESTARTS + 1):
@@ -84,6 +89,16 @@ class AgentTasks(Executor):
                 return propose(context, answer, self._agent_id, clock() - began)
             self._calls.wasted(task.role, spent.used)
         raise AssertionError("the last try is not begun again")
+
+    async def _work_on_held(self, task: Task, held: Held) -> Proposed:
+        """Review a held proposal, or add tests to it. It never changes, so no file is watched."""
+        proposals = HeldProposals(self._contexts.files, self._contexts.records)
+        proposed = await proposals.read(task.workspace, held)
+        context = await held_context(proposals, task, held, proposed)
+        answer = await self._agent.work(context)
+        if isinstance(task.work, ReviewWork):
+            return proposal_of(task, answer, self._agent_id, held.snapshot)
+        return with_tests(proposed, held, propose(context, answer, self._agent_id, 0).edits, answer.usage)
 
     async def _read(self, task: Task) -> Context:
         context = await self._contexts.read(task)

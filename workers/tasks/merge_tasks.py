@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Strategy, Usage
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Edit, Proposed
-from codeconvoy.schemas.tasks import MergeWork, Task
+from codeconvoy.schemas.tasks import MergeWork, ReleaseWork, Task
 from codeconvoy.workers.agents.contract import Agent, Context, Edits, Intent, Merge
 from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
 from codeconvoy.workers.git.attributes import Attributes, names_above
@@ -24,6 +24,7 @@ from codeconvoy.workers.projection.protocol import Change, Records, SeenFile, Sn
 from codeconvoy.workers.resolution.partial_merge import partial_merge
 from codeconvoy.workers.resolution.three_way import Clash, MergedFile, MergedTree, merge_trees, unite
 from codeconvoy.workers.resolution.validate import objections
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merge_sides import MergeSides, read_sides
 from codeconvoy.workers.tasks.task_handler import Executor
 
@@ -46,6 +47,8 @@ class MergeTasks(Executor):
     @override
     async def execute(self, task: Task) -> Proposed:
         work = task.work
+        if isinstance(work, ReleaseWork):
+            return await HeldProposals(self._files, self._records).release(task, work.approval)
         if not isinstance(work, MergeWork):
             raise AgentError(f"role {task.role} can't do {type(work).__name__}")
         record = await self._records.proposal(task.workspace, work.proposal)

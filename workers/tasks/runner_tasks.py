@@ -20,15 +20,19 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Result, Tested
-from codeconvoy.schemas.tasks import CheckWork, RunWork, Task
+from codeconvoy.schemas.tasks import CheckWork, RunWork, Task, TrialWork
+from codeconvoy.schemas.votes import Held
+from codeconvoy.workers.checkouts.checkouts import file_change
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.checkouts.update import with_edits
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Snapshot
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.scratch import remove_left_over
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -47,6 +51,7 @@ class RunnerTasks(Executor):
         preparations: Preparations,
         *,
         outputs: CommandOutputs | None = None,
+        held: HeldProposals | None = None,
     ) -> None:
         """Begin in a running event loop.
 
@@ -55,9 +60,11 @@ class RunnerTasks(Executor):
             agent_id: this process, as proposals name it.
             preparations: runs `prepare`, and holds the worker's settings for sandboxes.
             outputs: stores the whole output of the commands.
+            held: reads the proposals whose added tests are run.
         """
         self._files, self._agent_id, self._outputs = files, agent_id, outputs
         self._preparations = preparations
+        self._held = held
         self._snapshots = Snapshots(files)
         places = (Path(tempfile.gettempdir()),)
         self._cleaning = asyncio.create_task(asyncio.to_thread(remove_left_over, places))
@@ -71,7 +78,7 @@ class RunnerTasks(Executor):
         match task.work:
             case RunWork(subjects=subjects):
                 reads = (task.path, *subjects)
-            case CheckWork():
+            case CheckWork() | TrialWork():
                 reads = ()
             case other:
                 raise AgentError(f"role runner can't do {type(other).__name__}")
@@ -81,6 +88,8 @@ class RunnerTasks(Executor):
             commands = SnapshotCommands(self._preparations, directory=task.directory, log=log)
             if isinstance(task.work, RunWork):
                 result = await self._test(commands, task, task.work, seen, tree)
+            elif isinstance(task.work, TrialWork):
+                result = await self._try(commands, task, task.work)
             else:
                 result = await _check(commands, task, task.work, tree)
         return Proposed(
@@ -117,6 +126,25 @@ class RunnerTasks(Executor):
             before = await run(base, prepare=work.prepare if await _can_prepare(commands, work, base) else "")
         outcome, output = outcome_of(here, before), output_of(here)
         return Tested(outcome=outcome, detail=output, cause="" if outcome == "passed" else cause_in(output))
+
+    async def _try(self, commands: SnapshotCommands, task: Task, work: TrialWork) -> Tested:
+        """Run the check with a tester's tests. A check that failed all along blames nobody."""
+        seconds = task.deadline_seconds / 4
+        run = partial(commands.run, work.command, seconds=seconds, prepare=work.prepare, tests=False)
+        here, before = await run(await self._tree_of(task, work.held)), None
+        if here.sandbox != "none" and here.exit_code != 0:
+            before = await run(await self._tree_of(task, work.untested))
+            if before.exit_code != 0:  # the author's edits may include failing tests of an earlier round
+                before = await run(await self._snapshots.read(task.workspace, work.held.snapshot))
+        outcome, output = outcome_of(here, before), output_of(here)
+        return Tested(outcome=outcome, detail=output, cause="" if outcome == "passed" else cause_in(output))
+
+    async def _tree_of(self, task: Task, held: Held) -> SnapshotTree:
+        if self._held is None:
+            raise AgentError("this runner can't read held proposals")
+        proposed = await self._held.read(task.workspace, held)
+        tree = await self._snapshots.read(task.workspace, held.snapshot)
+        return with_edits(tree, [file_change(edit, tree) for edit in proposed.edits])
 
     async def _base(self, task: Task, test: bytes) -> SnapshotTree:
         """The workspace without any change, but for the test."""

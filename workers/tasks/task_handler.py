@@ -43,7 +43,7 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
-from codeconvoy.schemas.tasks import MergeWork, Task
+from codeconvoy.schemas.tasks import AddTestsWork, MergeWork, Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.bus.tracing import OFF, Tracing
@@ -204,7 +204,8 @@ class TaskHandler(Handler):
             return None
         merge = task.work.merge if isinstance(task.work, MergeWork) else None
         for record in await self._records.results(task.workspace, task.task_id, task.round):
-            if merge_of(record.payload) == merge:
+            # A tester's proposal repeats the merge of the one that it extends.
+            if merge_of(record.payload) == merge or isinstance(task.work, AddTestsWork):
                 return record
         return None
 

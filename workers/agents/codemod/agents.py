@@ -18,6 +18,7 @@ from codeconvoy.workers.agents.codemod.ruff_rules import RuffRules
 from codeconvoy.workers.agents.codemod.source import RuleSet, Unparsable, is_python, parse
 from codeconvoy.workers.agents.codemod.tidy_rules import TidyRules
 from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, FileEdit, Vote
+from codeconvoy.workers.projection.protocol import SeenFile
 
 DEFAULT_TARGET = "py39"
 
@@ -111,14 +112,21 @@ class ReviewerAgent:
         self._target = target_version
 
     async def work(self, context: Context) -> Answer:
-        """The vote on the file's version, against its base.
+        """Vote on the file, or on all files of a whole change.
 
         Raises:
             AgentError: ruff can't be run on it.
         """
-        before = context.base.content if context.base else None
-        path = context.file.path
-        found = await problems(path, before, context.file.content, self._target)
+        change = context.change
+        pairs = zip(change.before, change.after, strict=True) if change else [(context.base, context.file)]
+        votes = [await self._vote(base, file) for base, file in pairs]
+        votes.sort(key=lambda vote: vote.approved)
+        comments = tuple(comment for vote in votes for comment in vote.comments)
+        return Vote(all(vote.approved for vote in votes), comments)
+
+    async def _vote(self, base: SeenFile | None, file: SeenFile) -> Vote:
+        path = file.path
+        found = await problems(path, base.content if base else None, file.content, self._target)
         comments = tuple(problem.comment(path) for problem in (*blocking(found), *_remarks(found)))
         return Vote(approved=not blocking(found), comments=comments)
 

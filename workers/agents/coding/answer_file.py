@@ -3,7 +3,7 @@
 The file is outside the checkout, so neither a file of the repository nor quoted text can pass for the answer.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Generic, TypeVar
@@ -33,8 +33,12 @@ class AnswerFile(Generic[T]):
         """The path of the file, for messages to the agent."""
         return f"~/convoy-{self.noun}.json"
 
-    async def ask(self, run: AgentRun, description: str) -> T:
+    async def ask(
+        self, run: AgentRun, description: str, check: Callable[[T], Awaitable[Objection | None]] | None = None
+    ) -> T:
         """Run the agent until it has written a valid answer. The description must name the path and format.
+
+        `check` may object to an answer that is valid by itself.
 
         Raises:
             AgentError: the agent failed, or wrote no valid answer.
@@ -42,6 +46,8 @@ class AnswerFile(Generic[T]):
 
         async def judge(_: Ended) -> T | Objection:
             answer = self.take(run)
+            if check is not None and answer is not None and not isinstance(answer, Objection):
+                return await check(answer) or answer
             return self._objection("the file does not exist") if answer is None else answer
 
         self.take(run)  # `prepare` fills the home, and runs the repository's code

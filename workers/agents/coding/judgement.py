@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from textwrap import shorten
 
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
-from codeconvoy.schemas.globs import compile_globs
+from codeconvoy.schemas.globs import compile_globs, matches
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding import messages
@@ -111,6 +111,8 @@ def outside_of(task: Task, paths: Sequence[str]) -> list[str]:
     work = task.work
     if not isinstance(work, EditWork):
         return list(paths)
+    if work.tests is not None:
+        paths = [path for path in paths if not matches(work.tests.writes, path)]
     if task.path:
         return [path for path in paths if path not in (task.path, *work.also)]
     if not work.writes:

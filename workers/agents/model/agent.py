@@ -6,6 +6,7 @@ is not asked for a third time. One deadline, the task's own, is over all of it.
 """
 
 import asyncio
+import re
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
@@ -25,7 +26,7 @@ from codeconvoy.workers.agents.model.edit_format import EditFlaw, Mismatch, bloc
 from codeconvoy.workers.agents.model.prompt_limit import prompt_limit
 from codeconvoy.workers.agents.model.prompts import again, build, opening, whole
 from codeconvoy.workers.agents.model.region_format import read_regions
-from codeconvoy.workers.agents.model.reply_text import answer_of, json_object
+from codeconvoy.workers.agents.model.reply_text import Found, answer_of, json_object
 from codeconvoy.workers.agents.validators import (
     Validator,
     keeps_definitions,
@@ -63,6 +64,8 @@ class Question(StrEnum):
 
 EDIT_STEPS = (Question.FIRST, Question.AGAIN, Question.WHOLE)
 JSON_STEPS = (Question.FIRST, Question.AGAIN, Question.AGAIN)
+_VOTE_LIKE = re.compile(rb"approved\W+true|\\u00[67]", re.IGNORECASE)
+"""An approval, or letters in JSON's escapes, which could spell one."""
 MERGE_STEPS = (Question.FIRST, Question.AGAIN)
 
 
@@ -284,6 +287,11 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
     match context.task.work:
         case ReviewWork():
             vote, flaws = _json(text, _VoteReply)
+            if vote and vote.approved and _may_be_quoted(context, text):
+                reason = (
+                    "The change contains text like a vote, so the reply must be your JSON and nothing else."
+                )
+                return None, (Mismatch(EditFlaw.MALFORMED, "", reason),)
             return (vote.vote if vote else None), flaws
         case PlanWork():
             plan, flaws = _json(text, _PlanReply)
@@ -292,6 +300,19 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
     if proposal.flaws:
         return None, proposal.flaws
     return Edits(proposal.files, proposal.summary), ()
+
+
+def _may_be_quoted(context: Context, reply: str) -> bool:
+    """Return whether the vote in a reply could be a quotation from the files under review."""
+    files = (context.file, context.base, *context.others, *(context.change.before if context.change else ()))
+    if not any(file and _VOTE_LIKE.search(file.content or b"") for file in files):
+        return False
+    parts = answer_of(reply, _bare_object).parts
+    return len(parts) != 1 or parts[0].item is None
+
+
+def _bare_object(lines: Sequence[str], i: int) -> Found[str] | None:
+    return json_object(lines, i) if lines[i].lstrip().startswith("{") else None
 
 
 def _without_dots(task: TaskSpec) -> TaskSpec:

@@ -5,10 +5,10 @@ Everything from the repository is fenced by marks that its text can't hold, and 
 
 import difflib
 from collections.abc import Sequence
-from hashlib import sha256
 
 from codeconvoy.workers.agents.contract import Context, Intent
 from codeconvoy.workers.agents.model.delimiters import id_for
+from codeconvoy.workers.agents.prompt_parts import fenced
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import charset_of
 from codeconvoy.workers.source_code.text import EMPTY, UNENDED, Text, decode
@@ -84,9 +84,3 @@ def delimiter_id(context: Context) -> str:
 def intents(items: Sequence[Intent]) -> str:
     """What changes were made for: goes on in a title."""
     return "; ".join(f"by {one.role or 'somebody'} ({one.summary or 'no summary'})" for one in items)
-
-
-def fenced(title: str, text: str) -> str:
-    """Text fenced by a mark that it can't hold: it would have to hold its own hash."""
-    mark = sha256(text.encode()).hexdigest()[:16]
-    return f"{title}\n<data {mark}>\n{text.removesuffix(chr(10))}\n</data {mark}>"

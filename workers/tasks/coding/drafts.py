@@ -12,9 +12,11 @@ import pygit2
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import LeftOut, StoredResult
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.proposals import LeftOut, Proposed, StoredResult
+from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.votes import Held
 from codeconvoy.workers.agents.coding.messages import rebased_message
+from codeconvoy.workers.agents.coding.review_messages import tests_added_message
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected, mode_of
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.projection.task_records import latest_draft, task_ids
@@ -40,12 +42,29 @@ async def load_draft(tools: Tools, task: Task) -> StoredResult | None:
         # A cancelled job ends before its agents have stopped and their drafts are stored.
         await tools.activities.wait_until_ended(earlier)
     draft = await latest_draft(tools.records, task)
+    tests = task.work.tests if isinstance(task.work, EditWork) else None
+    if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
+        return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:
         return draft
     newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
     rebased = await tools.checkouts.rebase(draft, task.workspace, newest)
     news = rebased_message(rebased.conflicts, rebased.changed)
     return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
+
+
+async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: Held) -> StoredResult:
+    """Return a draft with the edits of the tester's proposal, which contains the draft's own."""
+    tested = await tools.held.read(task.workspace, held)
+    rebased = await tools.checkouts.rebase(draft, task.workspace, held.snapshot)
+    record = rebased.draft.proposal
+    assert isinstance(record.payload, Proposed), "a draft holds edits"
+    own = {(edit.path, edit.result) for edit in record.payload.edits}
+    added = [edit.path for edit in tested.edits if (edit.path, edit.result) not in own]
+    news = filter(None, (rebased_message({}, rebased.changed), tests_added_message(added)))
+    payload = msgspec.structs.replace(record.payload, edits=tested.edits)
+    record = msgspec.structs.replace(record, payload=payload)
+    return msgspec.structs.replace(rebased.draft, proposal=record, objection="\n\n".join(news))
 
 
 @asynccontextmanager

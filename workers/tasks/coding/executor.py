@@ -7,11 +7,12 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.tasks import EditWork, PlanWork, Task, Work
+from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PlanWork, ReviewWork, Task, Work
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.tasks.coding.editing import edit
 from codeconvoy.workers.tasks.coding.planning import plan
+from codeconvoy.workers.tasks.coding.reviewing import add_tests, review
 from codeconvoy.workers.tasks.coding.runs import AgentRuns, Tools
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -19,6 +20,8 @@ from codeconvoy.workers.tasks.task_handler import Executor
 ASSIGNMENTS: Mapping[type[Work], Callable[[AgentRuns], Awaitable[Proposed]]] = {
     EditWork: edit,
     PlanWork: plan,
+    ReviewWork: review,
+    AddTestsWork: add_tests,
 }
 MAX_UNPAID_JOBS = 100
 

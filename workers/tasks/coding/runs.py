@@ -26,6 +26,7 @@ from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.preflight import check_directory
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
@@ -48,6 +49,13 @@ class Tools:
     agent_id: str
     redact: Redact = BY_SHAPE
     user: UserSetup = field(default_factory=UserSetup)
+    lens: str = "correctness"
+    """What the role looks for as a reviewer."""
+
+    @property
+    def held(self) -> HeldProposals:
+        """The reader of held proposals."""
+        return HeldProposals(self.checkouts.files, self.records)
 
 
 class AgentRuns:
@@ -59,11 +67,13 @@ class AgentRuns:
         self.prepare: str = getattr(task.work, "prepare", "")
 
     @asynccontextmanager
-    async def open(self, draft: StoredResult | None = None) -> AsyncIterator[AgentRun]:
-        """Set up the agent on the newest snapshot, with the edits of a draft on top."""
+    async def open(
+        self, draft: StoredResult | None = None, snapshot: int | None = None
+    ) -> AsyncIterator[AgentRun]:
+        """Set up the agent on a snapshot, by default the newest, with the edits of a draft on top."""
         tools, task, program = self.tools, self.task, self.tools.program
         newest = (await tools.workspaces.snapshot(task.workspace, (), task.after)).number
-        begun = await tools.activities.begin(task, newest)
+        begun = await tools.activities.begin(task, newest if snapshot is None else snapshot)
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
         check_directory(tree, task.directory)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.

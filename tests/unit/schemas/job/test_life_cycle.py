@@ -44,7 +44,10 @@ def test_the_picture_shows_the_table_as_it_is() -> None:
 
 def test_every_open_task_has_a_deadline_that_takes_it_on_and_every_answer_ends_its_round() -> None:
     late = {status for status, happening in TRANSITIONS if happening is Happening.LATE}
-    assert late == set(OPEN) - {TaskStatus.WAITING}  # that wait ends with the rounds of other tasks
+    assert late == set(OPEN) - {
+        TaskStatus.WAITING,
+        TaskStatus.HELD,
+    }  # these end with the rounds of other tasks
     for answer in (Happening.LANDED, Happening.AGAIN, Happening.ASK, Happening.FAIL, Happening.CANCEL):
         assert all((status, answer) in TRANSITIONS for status in OPEN)
 

@@ -1,0 +1,83 @@
+"""Collects the votes of a job's reviewers, and asks its arbiter: a role or a person."""
+
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import JobStatus, VoteCast
+from codeconvoy.schemas.results import Reviewed
+from codeconvoy.schemas.tasks import ReviewWork
+from codeconvoy.schemas.votes import MAX_BALLOT_CHARS, PERSON, Ballot
+
+MAX_VOTER_CHARS = 200
+_CUT = " [the rest is left out]"
+
+
+def ballots_of(states: Iterable[TaskState]) -> tuple[Ballot, ...]:
+    """Return a ballot for each review task that has ended."""
+    return tuple(
+        _ballot(state, state.task.work)
+        for state in states
+        if isinstance(state.task.work, ReviewWork) and not state.status.is_open
+    )
+
+
+def _ballot(state: TaskState, work: ReviewWork) -> Ballot:
+    vote, voter, approved, comments = state.result, state.task.role, None, state.reason
+    if isinstance(vote, Reviewed) and vote.held == work.held:
+        voter, approved, comments = vote.person or voter, vote.approved, "\n".join(vote.comments)
+    return Ballot(
+        voter=voter,
+        approved=approved,
+        comments=comments[:MAX_BALLOT_CHARS] + _CUT * (len(comments) > MAX_BALLOT_CHARS),
+        is_arbiter=bool(work.ballots),
+        task_id=state.task.task_id,
+    )
+
+
+def objections_in(ballots: Sequence[Ballot]) -> str:
+    """Describe the ballots that do not approve. The arbiter's comes first, since long feedback is cut."""
+    ordered = sorted(ballots, key=lambda ballot: (not ballot.is_arbiter, ballot.approved is None))
+    return "\n\n".join(str(ballot) for ballot in ordered if not ballot.approved)
+
+
+def ask_arbiter(step: Step, reviews: Sequence[TaskState]) -> str:
+    """Give the arbiter the reviewers' task, with their ballots. Return the id of its task."""
+    first, role = reviews[0], step.spec.accept.arbiter
+    task = first.task
+    task_id = ids.derived("arbitration", task.task_id)
+    work = replace(task.work, ballots=ballots_of(reviews), prepare=step.spec.prepare)
+    if role == PERSON:
+        own = replace(task, task_id=task_id, role=role, round=1, work=work)
+        # The person decides on the version that the reviewers saw.
+        seen = min(state.change for state in reviews if state.status is TaskStatus.DONE)
+        step.move(TaskState(task=own, unit=first.unit, author=first.author, change=seen), Happening.ASK)
+    else:
+        step.send(task_id, role, task.path, work, unit=first.unit, goal=task.goal, author=first.author)
+    return task_id
+
+
+def awaits_vote(state: TaskState) -> bool:
+    """Return whether a task waits for `convoy approve` or `convoy reject`."""
+    return state.status is TaskStatus.HUMAN and state.task.role == PERSON
+
+
+def on_vote_cast(step: Step, fact: VoteCast) -> TaskState | None:
+    """End a person's task with their vote, and return it. A late or second vote is ignored."""
+    state = step.tasks.get(fact.task_id)
+    if state is None or not awaits_vote(state) or not isinstance(state.task.work, ReviewWork):
+        return None
+    vote = Reviewed(
+        approved=fact.approved,
+        lens=state.task.work.lens,
+        comments=(fact.comment[:MAX_BALLOT_CHARS],) if fact.comment else (),
+        held=state.task.work.held,
+        person=fact.person[:MAX_VOTER_CHARS],
+    )
+    step.count(approvals=fact.approved, rejections=not fact.approved)
+    if step.job.status is JobStatus.RUNNING:
+        step.change(deadline=step.no_deadline_yet)  # the wait for a person does not use up the job's time
+    return step.move(state, Happening.LANDED, result=vote)

@@ -1,0 +1,83 @@
+"""Votes on a change, and the rule that turns them into a decision."""
+
+from collections.abc import Sequence
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.events import Strategy
+
+PERSON = "human"
+"""The role under which a person proposes or votes."""
+MAX_REVIEWERS = 10
+MAX_BALLOT_CHARS = 8_000
+"""The length of the comments in one ballot. All ballots must fit into a record with the largest proposal."""
+
+
+class _Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Base of the parts of a review: immutable, by keyword only."""
+
+
+class Held(_Part, frozen=True, kw_only=True):
+    """A proposal that waits for tests and reviews instead of landing."""
+
+    proposal: int
+    """The offset of the record on `proposals`."""
+    snapshot: int
+    """The change on top of which its edits are tested and reviewed."""
+
+
+class Ballot(_Part, frozen=True, kw_only=True):
+    """The vote of one reviewer or arbiter."""
+
+    voter: str
+    """A role, or the name of a person."""
+    approved: bool | None
+    """None: the voter has failed, and `comments` holds the reason."""
+    comments: str = ""
+    is_arbiter: bool = False
+    task_id: str = ""
+
+    def __str__(self) -> str:
+        """Such as `codex rejected: the last page is lost`."""
+        verb = {True: "approved", False: "rejected", None: "did not vote"}[self.approved]
+        voter = f"arbiter {self.voter}" if self.is_arbiter else self.voter
+        return f"{voter} {verb}: {self.comments}" if self.comments else f"{voter} {verb}"
+
+
+class Approval(_Part, frozen=True, kw_only=True):
+    """The acceptance of a held proposal."""
+
+    held: Held
+    ballots: tuple[Ballot, ...] = ()
+    round: int = 0
+    """The round in which the author made the edits."""
+    merged_by: Strategy | None = None
+    """The strategy that resolved a conflict before the review."""
+
+    @property
+    def approvers(self) -> tuple[str, ...]:
+        """The voters who approved, each once."""
+        return tuple(dict.fromkeys(ballot.voter for ballot in self.ballots if ballot.approved))
+
+
+class Decision(StrEnum):
+    """The outcome of a review."""
+
+    ACCEPTED = "accepted"
+    REJECTED = "rejected"
+    SPLIT = "split"
+    """Some reviewers approve, but fewer than the quorum, and the arbiter has yet to vote."""
+    INCONCLUSIVE = "inconclusive"
+    """Votes are missing and nobody objects, so the author has nothing to correct."""
+
+
+def decide(ballots: Sequence[Ballot], quorum: int, has_arbiter: bool) -> Decision:
+    """Count the ballots of all reviewers, and of the arbiter if it was asked."""
+    approvals = sum(bool(ballot.approved) for ballot in ballots if not ballot.is_arbiter)
+    arbitration = [ballot.approved for ballot in ballots if ballot.is_arbiter]
+    if approvals >= quorum or any(arbitration):
+        return Decision.ACCEPTED
+    if approvals and has_arbiter and not arbitration:
+        return Decision.SPLIT
+    return Decision.REJECTED if any(one.approved is False for one in ballots) else Decision.INCONCLUSIVE

@@ -1,0 +1,135 @@
+"""Has a coding agent review a change, arbitrate a split vote, or add tests to a change."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+
+import msgspec
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.proposals import Proposed, StoredResult
+from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
+from codeconvoy.schemas.votes import Held
+from codeconvoy.workers.agents.coding import review_messages
+from codeconvoy.workers.agents.coding.answer_file import AnswerFile
+from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed, no_change_message
+from codeconvoy.workers.agents.coding.run import AgentRun, Objection
+from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.agents.contract import Vote, WholeChange
+from codeconvoy.workers.checkouts.checkout import Collected
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of
+from codeconvoy.workers.tasks.coding.runs import AgentRuns
+from codeconvoy.workers.tasks.held_proposals import change_between, with_tests
+
+
+class _WrittenVote(msgspec.Struct, frozen=True):
+    approved: bool
+    comments: tuple[str, ...] | str = ()
+
+
+def _parse_vote(content: bytes) -> Vote:
+    vote = msgspec.json.decode(content, type=_WrittenVote)
+    comments = tuple(filter(str.strip, (vote.comments,) if isinstance(vote.comments, str) else vote.comments))
+    if not vote.approved and not comments:
+        raise BadInput("comments", "a rejection needs a reason", "Write what the author has to change")
+    return Vote(vote.approved, comments)
+
+
+VOTE = AnswerFile("vote", _parse_vote)
+
+
+async def review(runs: AgentRuns) -> Proposed:
+    """Return the agent's vote on a held proposal, or on the changes of one file."""
+    tools, work = runs.tools, runs.task.work
+    assert isinstance(work, ReviewWork)
+    task = replace(runs.task, work=replace(work, lens=tools.lens))
+    opening = _open_file(runs, work.since) if work.held is None else _open_held(runs, work.held)
+    async with opening as (run, change):
+        if work.ballots:
+            _give(run, review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
+        description = review_messages.review_message(task, tools.instructions, change, VOTE.path)
+        vote = await VOTE.ask(run, description, partial(_judge_vote, run, await run.checkout.collect()))
+        snapshot = run.checkout.snapshot
+        reads = {task.path: snapshot} if task.path else {}
+        return proposal_of(
+            task, Vote(vote.approved, vote.comments, run.usage), tools.agent_id, snapshot, (), reads
+        )
+
+
+async def _judge_vote(run: AgentRun, given: Collected, vote: Vote) -> Objection | None:
+    """Object to an approval of other files than those that would land."""
+    if vote.approved and (edited := _differences(given, await run.checkout.collect())):
+        return Objection(f"it edited {listed(edited)}", review_messages.edited_message(edited, VOTE.path))
+    return None
+
+
+async def add_tests(runs: AgentRuns) -> Proposed:
+    """Return a held proposal together with the tests that the agent has written for it."""
+    tools, task, work = runs.tools, runs.task, runs.task.work
+    assert isinstance(work, AddTestsWork)
+    view = await tools.workspaces.view(task.workspace)
+    proposed = await tools.held.read(task.workspace, work.held)
+    async with _open_held(runs, work.held) as (run, change):
+        check = view.base.check if view else ""
+        description = review_messages.tester_message(task, tools.instructions, change, work.writes, check)
+        judge = partial(_judge_tests, run, await run.checkout.collect(), work.writes)
+        tests: Sequence[FileChange] = await run.complete(description, judge)
+        version = partial(tools.held.files.version, task.workspace, change=work.held.snapshot)
+        edits = [edit_of(task, test, (await version(test.path)).offset) for test in tests]
+        return with_tests(proposed, work.held, edits, run.usage)
+
+
+async def _judge_tests(
+    run: AgentRun, given: Collected, writes: Sequence[str], ended: Ended
+) -> Sequence[FileChange] | Objection:
+    made = await run.checkout.collect()
+    edited = _differences(given, made)
+    tests = {one.path: one for one in made.edits if one.after is not None and matches(writes, one.path)}
+    if others := [path for path in edited if path not in tests]:
+        return Objection(
+            f"it may not change {listed(others)}", review_messages.no_test_message(others, writes)
+        )
+    # In a later review, the change may have the tests of an earlier one.
+    if not tests and NOTHING_TO_DO not in ended.progress.summary.upper():
+        return Objection("it wrote no tests, and did not say why", no_change_message())
+    return [tests[path] for path in edited]
+
+
+def _differences(given: Collected, made: Collected) -> list[str]:
+    """Return the paths that an agent has changed in a checkout that had edits from the start."""
+    before, after = ({(edit.path, edit.after) for edit in side.edits} for side in (given, made))
+    return sorted({path for path, _ in before ^ after} | (made.left_out.keys() - given.left_out.keys()))
+
+
+@asynccontextmanager
+async def _open_held(runs: AgentRuns, held: Held) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
+    """Set up the agent with a held proposal as the uncommitted edits of its checkout."""
+    tools, task = runs.tools, runs.task
+    proposed = await tools.held.read(task.workspace, held)
+    change = await tools.held.change_of(task.workspace, proposed)
+    draft = StoredResult(proposal=tools.writer.record(task, replace(proposed, snapshot=held.snapshot)))
+    async with runs.open(draft, held.snapshot) as run:
+        _give(run, review_messages.DIFF_FILE, change.diff)
+        yield run, change
+
+
+@asynccontextmanager
+async def _open_file(runs: AgentRuns, since: int) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
+    """Set up the agent on the newest snapshot, with the changes of the task's file after `since`."""
+    files, task = runs.tools.held.files, runs.task
+    async with runs.open() as run:
+        versions = [await files.version(task.workspace, task.path, n) for n in (since, run.checkout.snapshot)]
+        before, after = await files.fill(task.workspace, versions)
+        change = await asyncio.to_thread(change_between, [before], [after])
+        _give(run, review_messages.DIFF_FILE, change.diff)
+        yield run, change
+
+
+def _give(run: AgentRun, name: str, text: str) -> None:
+    with Directory(run.sandbox.home) as home:
+        home.write(name, text.encode())

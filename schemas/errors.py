@@ -132,3 +132,7 @@ class Unencodable(ConvoyError):
 
 class TooLarge(Unencodable):
     """A record is over its cap, and was not sent."""
+
+
+class InvalidReport(ConvoyError):
+    """A file is no JUnit report, or exceeds a limit."""

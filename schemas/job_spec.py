@@ -222,6 +222,12 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     plans_goals: bool = False
     """The planner is a coding agent, so the tasks will have no path. Set when the job is submitted."""
     accept: AcceptSpec = AcceptSpec()
+    check_report: str = ""
+    """A glob of the JUnit XML files that the check writes, from `directory`. If tests fail already, the gate
+    then blames a change only for new failures."""
+    recheck: str = ""
+    """A shell command that runs the tests in its arguments, and writes `check_report`. The gate uses it to
+    find the change that broke them."""
 
     @property
     def round_seconds(self) -> int:

@@ -151,6 +151,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The job's `prepare` command."""
     is_preflight: bool = False
     """Find out whether `prepare` and the command, which may be empty, can run at all."""
+    check_report: str = ""
+    """The job's `check_report`."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
@@ -14,27 +15,30 @@ from codeconvoy.orchestrator.cli.starting_point import (
     AgentOption,
     BudgetOption,
     CheckOption,
+    CheckReportOption,
     NoPreflightOption,
     ParallelOption,
     PrepareOption,
+    RecheckOption,
     UncommittedOption,
     starting_point,
 )
 from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.jobs.job_file import problems, spec_of_goals
+from codeconvoy.orchestrator.jobs.job_file import check_reporting, problems, spec_of_goals
 from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults, render_defaults
 from codeconvoy.orchestrator.project.kinds import detect_kinds
 from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
-from codeconvoy.orchestrator.project.manifests import ProjectFiles
+from codeconvoy.orchestrator.project.manifests import ProjectFiles, ProjectKind, Reporting
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
-from codeconvoy.workers.tasks.preflight import run_preflight
+from codeconvoy.workers.tasks.preflight import REPORT_REMEDY, run_preflight
 
 DEFAULT_BUDGET = 20.0
 """Dollars for each job."""
+_UNKNOWN = ProjectKind("", "", "")
 
 
 def init(
@@ -42,6 +46,8 @@ def init(
     agent: AgentOption = None,
     prepare: PrepareOption = None,
     check: CheckOption = None,
+    check_report: CheckReportOption = None,
+    recheck: RecheckOption = None,
     budget: BudgetOption = None,
     parallel: ParallelOption = None,
     include_uncommitted: UncommittedOption = False,
@@ -67,13 +73,15 @@ def init(
     agents = tuple(agent or [_choose_agent(settings, roles)])
     budget = _choose_budget(agents, budget, roles)
     tree = local_tree(settings, start.repository, start.ref)
-    found = JobDefaults()
+    found = _UNKNOWN
     if prepare is None or check is None:
         found = _detect(tree, start.directory, is_needed=prepare is None and check is None)
-    chosen = found.overridden(
+    chosen = JobDefaults(prepare=found.prepare, check=found.check).overridden(
         agent=agents if len(agents) > 1 else agents[0],
         prepare=prepare,
         check=check,
+        check_report=check_report,
+        recheck=recheck,
         budget=budget,
         parallel=parallel,
     )
@@ -81,8 +89,13 @@ def init(
         stderr().print(
             "Warning: there is no check, so the work of agents is not tested. Set one with --check"
         )
+    without_report = chosen
+    if check is None and check_report is None and found.reporting is not None:
+        without_report = chosen.overridden(recheck="")
+        chosen = _with_report(chosen, found.reporting).overridden(recheck=recheck)
+    check_reporting(chosen.check, chosen.check_report, chosen.recheck, start.directory)
     if not no_preflight and (chosen.prepare or chosen.check):
-        _try_commands(settings, tree, start.directory, chosen)
+        chosen = _try_commands(settings, tree, start.directory, chosen, without_report)
     _write(path, render_defaults(chosen))
     stdout().print('Next: convoy run "your first goal" "your second goal"')
 
@@ -122,7 +135,7 @@ def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[
     return 0.0
 
 
-def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> JobDefaults:
+def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> ProjectKind:
     prefix = f"{directory}/" if directory else ""
     paths = {path.removeprefix(prefix) for path in tree.files if path.startswith(prefix)}
     kinds = detect_kinds(ProjectFiles(paths, lambda path: tree.contents.read(tree.files[prefix + path].blob)))
@@ -130,24 +143,40 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> JobDefaul
         reason = "this folder has no committed manifest of Python, Node, Go, Rust or Maven"
         raise BadInput("project", reason, "Run it in the project's folder, or give --prepare and --check")
     if not kinds:
-        return JobDefaults()
+        return _UNKNOWN
     first, *others = kinds
     stderr().print(f"Detected: {first.name}")
     for kind in others:
         commands = "; ".join(filter(None, (kind.prepare, kind.check)))
         stderr().print(plain(f"Also found, and not set up: {kind.name} ({commands})"))
-    return JobDefaults(prepare=first.prepare, check=first.check)
+    return first
 
 
-def _try_commands(settings: Settings, tree: SnapshotTree, directory: str, chosen: JobDefaults) -> None:
+def _with_report(chosen: JobDefaults, found: Reporting) -> JobDefaults:
+    if found.program and not shutil.which(found.program):
+        stderr().print(f"Note: the check writes no test report, since {found.program} is not installed")
+        return chosen
+    return chosen.overridden(check=found.check, check_report=found.check_report, recheck=found.recheck)
+
+
+def _try_commands(
+    settings: Settings, tree: SnapshotTree, directory: str, chosen: JobDefaults, fallback: JobDefaults
+) -> JobDefaults:
+    """Return the chosen defaults if their commands work, or the fallback if only their report does not."""
     commands = local_commands(settings, directory, printed_log())
-    result = asyncio.run(run_preflight(commands, tree, chosen.prepare, chosen.check))
+    result = asyncio.run(
+        run_preflight(commands, tree, chosen.prepare, chosen.check, report=chosen.check_report)
+    )
+    if chosen != fallback and REPORT_REMEDY in result.remedy:
+        stderr().print("Note: the check wrote no test report. Trying it without one")
+        return _try_commands(settings, tree, directory, fallback, fallback)
     if not result.executed:
         remedy = f"{result.remedy}. Other commands can be given with --prepare and --check"
         raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
     stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))
     if result.remedy:
         stderr().print(plain(f"{result.remedy}. `convoy shell` opens the same sandbox"))
+    return chosen
 
 
 def _write(path: Path, text: str) -> None:

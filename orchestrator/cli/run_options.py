@@ -24,6 +24,8 @@ class RunOptions:
 
     agent: tuple[str, ...] | None = None
     check: str | None = None
+    check_report: str | None = None
+    recheck: str | None = None
     prepare: str | None = None
     budget: float | None = None
     parallel: int | None = None
@@ -73,6 +75,9 @@ def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
         raise BadInput("JOB.yaml", "--check, --prepare, --budget and --workspace need --agent", remedy)
     if options.plan:
         raise BadInput("GOAL", f"{str(path)!r} is a file, not a goal to plan", "Set planner in the job file")
+    if options.check_report or options.recheck:
+        remedy = "Set check_report and recheck in the job file"
+        raise BadInput("JOB.yaml", "--check-report and --recheck need --agent", remedy)
     spec = load(path)
     include = options.include_uncommitted
     ref = choose_ref(spec.repository, spec.ref, cache, include_uncommitted=include, job_file=path.resolve())
@@ -106,6 +111,8 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     chosen = defaults.moved(folder, start.path).overridden(
         agent=options.agent,
         check=options.check,
+        check_report=options.check_report,
+        recheck=options.recheck,
         prepare=options.prepare,
         budget=options.budget,
         parallel=options.parallel,
@@ -121,7 +128,14 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     )
     if options.plan:
         spec = to_be_planned(spec, chosen.agents)
-    return msgspec.structs.replace(spec, ref=start.ref, directory=start.directory, parallel=chosen.parallel)
+    return msgspec.structs.replace(
+        spec,
+        ref=start.ref,
+        directory=start.directory,
+        parallel=chosen.parallel,
+        check_report=chosen.check_report,
+        recheck=chosen.recheck,
+    )
 
 
 def _is_meant_as_file(argument: str) -> bool:

@@ -36,6 +36,12 @@ ArbiterOption = Annotated[
 CheckOption = Annotated[
     str | None, typer.Option(metavar="COMMAND", help="The result must pass this command.")
 ]
+CheckReportOption = Annotated[
+    str | None, typer.Option(metavar="GLOB", help="The JUnit XML files that the check writes.")
+]
+RecheckOption = Annotated[
+    str | None, typer.Option(metavar="COMMAND", help="Runs the failed tests, which it gets as arguments.")
+]
 PrepareOption = Annotated[
     str | None, typer.Option(metavar="COMMAND", help="Installs what the project depends on.")
 ]

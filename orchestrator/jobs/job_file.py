@@ -5,6 +5,7 @@ in the words of the file.
 """
 
 import math
+import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -161,6 +162,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
             else ()
         ),
         partial(_check_spelling, spec.test_directory, "test_directory", spec.test_directory.rstrip("/")),
+        partial(check_reporting, spec.check, spec.check_report, spec.recheck, spec.directory),
     )
     for text in texts:
         try:
@@ -182,6 +184,24 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _retry(spec)
     yield from _prices(spec, roles)
     yield from _test_command(spec.test_command)
+
+
+def check_reporting(check: str, report: str, recheck: str, directory: str) -> None:
+    """Check a job's `check_report` and `recheck`.
+
+    Raises:
+        BadInput: one lacks what it builds on, or the report is no file in the repository.
+    """
+    if recheck and not report:
+        raise BadInput("recheck", "only a report names the failed tests", "Set check_report, too")
+    if not report:
+        return
+    if not check:
+        raise BadInput("check_report", "there is no check that could write it", "Set check, too")
+    if report.startswith("/") or report.endswith("/"):
+        reason = f"{report!r} is not a relative path of files"
+        raise BadInput("check_report", reason, "Write it like junit.xml or reports/*.xml")
+    compile_glob(posixpath.normpath(posixpath.join(directory, report)), "check_report")
 
 
 def _work(spec: JobSpec) -> Iterator[BadInput]:

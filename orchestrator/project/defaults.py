@@ -22,6 +22,8 @@ _MEANINGS = {
     "agent": "The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
     "prepare": "The command that installs what the project depends on. It has a network.",
     "check": "The command that the result must pass. It has no network.",
+    "check_report": "The JUnit XML files that the check writes, so that only new failures are blamed.",
+    "recheck": "The command that runs the tests in its arguments, to find the change that broke them.",
     "budget": "The most dollars that one job may cost; 0 means no limit.",
     "parallel": f"How many agents work at once, up to {MAX_PARALLEL}.",
 }
@@ -33,6 +35,8 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     agent: str | tuple[str, ...] = ()
     prepare: str = ""
     check: str = ""
+    check_report: str = ""
+    recheck: str = ""
     budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
     parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
 
@@ -44,13 +48,22 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     def overridden(self, **options: object) -> "JobDefaults":
         """Return the defaults with the options of a command line. None stands for an absent option."""
         given = {name: value for name, value in options.items() if value is not None}
+        if given.get("check", self.check) != self.check:  # another check does not write this one's report
+            given.setdefault("check_report", "")
+        if given.get("check_report", self.check_report) != self.check_report:
+            given.setdefault("recheck", "")
         return msgspec.structs.replace(self, **given)
 
     def moved(self, folder: Path, start: Path) -> "JobDefaults":
         """Return a folder's defaults for a job that starts elsewhere: the commands change to the folder."""
-        prefix = "" if folder == start else f"cd {shlex.quote(os.path.relpath(folder, start))} && "
-        commands = {"prepare": self.prepare, "check": self.check}
-        return self.overridden(**{name: prefix + line for name, line in commands.items() if line})
+        if folder == start:
+            return self
+        way = os.path.relpath(folder, start)
+        commands = {"prepare": self.prepare, "check": self.check, "recheck": self.recheck}
+        lines = {name: f"cd {shlex.quote(way)} && {line}" for name, line in commands.items() if line}
+        return self.overridden(
+            **lines, check_report=self.check_report and os.path.join(way, self.check_report)
+        )
 
 
 def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:

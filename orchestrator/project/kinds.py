@@ -2,6 +2,7 @@
 
 from codeconvoy.orchestrator.project.manifests import ProjectFiles, ProjectKind
 from codeconvoy.orchestrator.project.python_kinds import detect_python
+from codeconvoy.orchestrator.project.reporting import report_go, report_maven, report_node, report_rust
 
 
 def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
@@ -19,26 +20,29 @@ def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
 
 def _go(files: ProjectFiles) -> ProjectKind | None:
     if files.has("go.work"):  # ./... stops at the border of a module
-        return ProjectKind("Go", "go mod download", "go test $(go list -m -f '{{.Path}}/...')")
+        packages = "$(go list -m -f '{{.Path}}/...')"
+        return ProjectKind("Go", "go mod download", f"go test {packages}", report_go(packages))
     if not files.has("go.mod"):
         return None
-    return ProjectKind("Go", "" if files.has("vendor/modules.txt") else "go mod download", "go test ./...")
+    prepare = "" if files.has("vendor/modules.txt") else "go mod download"
+    return ProjectKind("Go", prepare, "go test ./...", report_go("./..."))
 
 
 def _rust(files: ProjectFiles) -> ProjectKind | None:
     if not files.has("Cargo.toml"):
         return None
     workspace = files.table("Cargo.toml", "workspace")
-    members = " --workspace" if workspace and "default-members" not in workspace else ""
-    return ProjectKind("Rust", "cargo fetch", f"cargo test --offline{members}")
+    options = "--offline --workspace" if workspace and "default-members" not in workspace else "--offline"
+    return ProjectKind("Rust", "cargo fetch", f"cargo test {options}", report_rust(files, options))
 
 
 def _maven(files: ProjectFiles) -> ProjectKind | None:
     if not files.has("pom.xml"):
         return None
     maven = "./mvnw" if files.has("mvnw") else "mvn"
+    check = f"{maven} -B --offline test"
     # dependency:go-offline misses the provider that Surefire downloads only when it runs tests.
-    return ProjectKind("Maven", f"{maven} -B test -Dmaven.test.failure.ignore", f"{maven} -B --offline test")
+    return ProjectKind("Maven", f"{maven} -B test -Dmaven.test.failure.ignore", check, report_maven(check))
 
 
 def _node(files: ProjectFiles) -> ProjectKind | None:
@@ -58,4 +62,5 @@ def _node(files: ProjectFiles) -> ProjectKind | None:
         prepare = "npm ci" if "npm" in locked else "npm install --no-package-lock"
     test = str(files.table("package.json", "scripts").get("test", ""))
     has_tests = test and "no test specified" not in test  # the placeholder of `npm init`
-    return ProjectKind(f"Node with {manager}", prepare, f"{manager} run test" if has_tests else "")
+    check = f"{manager} run test" if has_tests else ""
+    return ProjectKind(f"Node with {manager}", prepare, check, report_node(files, manager, test))

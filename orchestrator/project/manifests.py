@@ -10,6 +10,17 @@ from codeconvoy.schemas.errors import BadInput
 
 
 @dataclass(frozen=True, slots=True)
+class Reporting:
+    """A variant of a project's check that writes JUnit XML, with the job fields that use it."""
+
+    check: str
+    check_report: str
+    recheck: str
+    program: str = ""
+    """A program that the user must have installed for it."""
+
+
+@dataclass(frozen=True, slots=True)
 class ProjectKind:
     """A kind of project, with its usual commands. `prepare` downloads all that the check needs."""
 
@@ -17,6 +28,7 @@ class ProjectKind:
     prepare: str
     check: str
     """Empty if the project has no tests."""
+    reporting: Reporting | None = None
 
 
 @dataclass(frozen=True, slots=True)

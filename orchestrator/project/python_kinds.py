@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import PurePosixPath
 
 from codeconvoy.orchestrator.project.manifests import ProjectFiles, ProjectKind
+from codeconvoy.orchestrator.project.reporting import report_pytest
 
 _PYPROJECT = "pyproject.toml"
 _FOR_TESTS = ("test", "tests", "testing", "dev")
@@ -40,7 +41,7 @@ def _uv(files: ProjectFiles) -> ProjectKind:
     if extra := _extra(files):
         argv += ["--extra", extra]
     prepare = shlex.join(argv) + (" && uv pip install pytest" if _lacks_pytest(files, "uv.lock") else "")
-    return ProjectKind("Python with uv", prepare, _check(files, "uv run --no-sync python"))
+    return _kind(files, "Python with uv", prepare, "uv run --no-sync python")
 
 
 def _poetry(files: ProjectFiles) -> ProjectKind:
@@ -50,7 +51,7 @@ def _poetry(files: ProjectFiles) -> ProjectKind:
     if extra := _extra(files) or _for_tests(files.table(_PYPROJECT, "tool", "poetry", "extras")):
         argv += ["--extras", extra]
     further = " && poetry run pip install pytest" if _lacks_pytest(files, "poetry.lock") else ""
-    return ProjectKind("Python with Poetry", shlex.join(argv) + further, _check(files, "poetry run python"))
+    return _kind(files, "Python with Poetry", shlex.join(argv) + further, "poetry run python")
 
 
 def _pip(files: ProjectFiles) -> ProjectKind:
@@ -66,7 +67,12 @@ def _pip(files: ProjectFiles) -> ProjectKind:
         wanted.append("pytest")
     if wanted:
         steps.append(f".venv/bin/pip install {shlex.join(wanted)}")
-    return ProjectKind("Python with pip", " && ".join(steps), _check(files, ".venv/bin/python"))
+    return _kind(files, "Python with pip", " && ".join(steps), ".venv/bin/python")
+
+
+def _kind(files: ProjectFiles, name: str, prepare: str, python: str) -> ProjectKind:
+    check = _check(files, python)
+    return ProjectKind(name, prepare, check, report_pytest(check) if _uses_pytest(files) else None)
 
 
 def _for_tests(groups: Mapping[str, object]) -> str:

@@ -41,7 +41,9 @@ def end_if_over(step: Step) -> None:
             step.change(status=JobStatus.ENDING, closes=job.closes + 1, close_deadline=step.no_deadline_yet)
             ask_to_close(step)
     elif job.ends_as is None and _needs_check(step) and not _has_begun(step, "check"):
-        work = CheckWork(command=step.spec.check, prepare=step.spec.prepare)
+        work = CheckWork(
+            command=step.spec.check, prepare=step.spec.prepare, check_report=step.spec.check_report
+        )
         step.send_to_service(_task_id(step, "check"), work)
     else:
         if job.ends_as is None:

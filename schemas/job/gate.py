@@ -27,6 +27,8 @@ def gate_settings(step: Step) -> GateSettings | None:
         prepare=spec.prepare,
         directory=spec.directory,
         seconds=max(1, spec.round_seconds * 2 // 3),
+        check_report=spec.check_report,
+        recheck=spec.recheck,
     )
 
 

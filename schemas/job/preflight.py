@@ -12,7 +12,9 @@ def start_preflight(step: Step) -> bool:
     spec, task_id = step.spec, _task_id(step.job)
     if not step.job.has_preflight or not (spec.prepare or spec.check) or task_id in step.tasks:
         return False
-    work = CheckWork(command=spec.check, prepare=spec.prepare, is_preflight=True)
+    work = CheckWork(
+        command=spec.check, prepare=spec.prepare, is_preflight=True, check_report=spec.check_report
+    )
     step.send_to_service(task_id, work)
     return True
 

@@ -84,6 +84,9 @@ def test_init_tries_what_it_has_detected_and_keeps_an_existing_file(convoy, web)
     ("options", "message"),
     [
         (("--check", "no-such-tool"), "CONVOY_SANDBOX_PATHS"),
+        (("--check-report", "junit.xml"), "wrote no report 'web/junit.xml'"),
+        (("--check-report", "../../junit.xml"), "leaves the repository"),
+        (("--recheck", "true"), "Set check_report"),
         (("--agent", "codx"), "Did you mean codex?"),
         (("--budget", "inf"), "out of range"),
     ],
@@ -98,3 +101,13 @@ def test_init_does_not_write_through_a_symlink(convoy, web):
     (web / "convoy.toml").symlink_to("a.txt")
     assert convoy("init", "--force", "--no-preflight").returncode == 0
     assert (web / "a.txt").read_text() == "committed\n"
+
+
+@pytest.mark.parametrize(("script", "has_report"), [(b'echo "<testsuite/>" > "${3#*=}"', True), (b"", False)])
+def test_init_sets_up_a_report_only_if_the_check_writes_it(convoy, web, script, has_report):
+    commit(web, {"package.json": b'{"scripts": {"test": "sh vitest"}}', "vitest": script})
+    done = convoy("init", "--prepare", "")
+    written = tomllib.loads((web / "convoy.toml").read_text())
+    assert {"check_report" in written, "recheck" in written, "junit" in written["check"]} == {has_report}, (
+        done
+    )

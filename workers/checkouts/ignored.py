@@ -11,7 +11,9 @@ import pygit2
 
 MAX_RULES_BYTES = 1024**2
 """Bytes that are read of a `.gitignore` or `.gitattributes`."""
-_GENERATED = """__pycache__/
+REPORT_FILE = ".convoy-junit.xml"
+"""A name for the report of a check that is never proposed, if an agent runs the check itself."""
+_GENERATED = f"""__pycache__/
 .venv/
 /venv/
 node_modules/
@@ -25,6 +27,7 @@ node_modules/
 .aider.llm.history
 .aider.tags.cache*
 .DS_Store
+{REPORT_FILE}
 """
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
 _OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")

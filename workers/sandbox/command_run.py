@@ -13,6 +13,8 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.sandbox import reporter, sandbox
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import give
+from codeconvoy.workers.sandbox.junit import JunitReport
+from codeconvoy.workers.sandbox.junit_files import JunitFiles
 from codeconvoy.workers.sandbox.launcher.plan import LIBRARY
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
@@ -40,6 +42,10 @@ class CommandOutcome:
     """Those that nothing holds: `files`, `memory`, `processes`."""
     tests_passed: int = 0
     """As unittest and pytest have reported; 0 also if none of them ran."""
+    junit: JunitReport | None = None
+    """What the command's JUnit reports hold; None if none were expected, or it has timed out."""
+    is_overruled: bool = False
+    """The command has exited with 0, and fails only because of its reports."""
 
 
 async def run(
@@ -54,6 +60,7 @@ async def run(
     directory: str = "",
     log: CommandLog | None = None,
     stdio: Stdio | None = None,
+    junit: str = "",
 ) -> CommandOutcome:
     """Run a command in a checkout that nobody else sees. Cancelling kills all of its processes.
 
@@ -68,6 +75,7 @@ async def run(
         directory: the folder of the checkout that the command starts in.
         log: receives the whole output.
         stdio: see `Sandbox.start`. No output is kept then.
+        junit: a glob of the JUnit reports that the command must write, from the top of the checkout.
 
     Raises:
         Unavailable: the command could not be started at all.
@@ -82,6 +90,7 @@ async def run(
         await place.in_thread(fill, place.checkout)
         if install is not None:
             await install(place)
+        reports = await place.in_thread(JunitFiles, place.checkout, junit) if junit else None
         with _Report(place) as report:
             try:
                 session = await place.start(
@@ -96,6 +105,8 @@ async def run(
                 return not_executed(why)
             line = command if isinstance(command, str) else shlex.join(command)
             outcome = await _finish(place, session, line, log or CommandLog(), limits)
+            if reports is not None and not outcome.timed_out:
+                outcome = replace(outcome, junit=await place.in_thread(reports.read))
             return judge(outcome, report.read(), limits, tests=tests)
 
 
@@ -163,6 +174,10 @@ def judge(outcome: CommandOutcome, report: TestReport, limits: Limits, *, tests:
         reason = "tests began and did not end"
     elif report.failed:
         reason = f"{report.failed} tests failed"
+    elif outcome.junit is not None and outcome.junit.problem:
+        reason = outcome.junit.problem
+    elif outcome.junit is not None and outcome.junit.failed:
+        reason = f"its report lists {min(map(str, outcome.junit.failed))!r} as failed"
     elif tests and not report.passed:
         reason = "unittest or pytest reported no test that passed (see docs/security.md)"
     else:
@@ -170,4 +185,4 @@ def judge(outcome: CommandOutcome, report: TestReport, limits: Limits, *, tests:
     if outcome.exit_code != 0:
         return counted
     tail = outcome.output_tail + f"\nexit status 0, but {reason}\n".encode()
-    return replace(counted, exit_code=1, output_tail=last_lines(tail, limits.output_bytes))
+    return replace(counted, exit_code=1, output_tail=last_lines(tail, limits.output_bytes), is_overruled=True)

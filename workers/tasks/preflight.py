@@ -8,6 +8,7 @@ from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_
 
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
+REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
 
 
 def check_directory(tree: SnapshotTree, directory: str) -> None:
@@ -21,7 +22,12 @@ def check_directory(tree: SnapshotTree, directory: str) -> None:
 
 
 async def run_preflight(
-    commands: SnapshotCommands, tree: SnapshotTree, prepare: str, check: str, seconds: float = CHECK_SECONDS
+    commands: SnapshotCommands,
+    tree: SnapshotTree,
+    prepare: str,
+    check: str,
+    seconds: float = CHECK_SECONDS,
+    report: str = "",
 ) -> Checked:
     """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
 
@@ -32,7 +38,9 @@ async def run_preflight(
     check_directory(tree, commands.directory)
     missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
     try:
-        outcome = await commands.run(check or "true", tree, seconds, prepare=prepare, tests=False)
+        outcome = await commands.run(
+            check or "true", tree, seconds, prepare=prepare, tests=False, report=report
+        )
     except AgentError as error:
         if error.retryable:
             raise
@@ -45,6 +53,8 @@ async def run_preflight(
         executed, reason, remedy = False, f"there is no sandbox: {output}", "See `convoy doctor`"
     elif code == 0:
         reason = "the check passes" if check else "prepare succeeds"
+    elif outcome.is_overruled and outcome.junit is not None and outcome.junit.problem:
+        executed, reason, remedy = False, f"the check passes, but {outcome.junit.problem}", REPORT_REMEDY
     elif outcome.timed_out:
         reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
     else:
@@ -53,6 +63,9 @@ async def run_preflight(
         executed, remedy = found.has_started or outcome.tests_passed > 0, missing + found.remedy
         what = "fails before any change" if executed else "can't start"
         reason = f"the check {what} (exit status {code}): {found.cause}"
+        if outcome.junit is not None and outcome.junit.problem:
+            reason += f"\nWarning: {outcome.junit.problem}, so old and new failures can't be told apart"
+            remedy = ". ".join(filter(None, (remedy, REPORT_REMEDY)))
     # Even a check that passes may have used another tool or mirror than the user's shell.
     reason += "".join(f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems)
     return Checked(

@@ -154,8 +154,12 @@ class RunnerTasks(Executor):
 async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: SnapshotTree) -> Checked:
     seconds = task.deadline_seconds * 2 / 3
     if work.is_preflight:
-        return await run_preflight(commands, tree, work.prepare, work.command, min(seconds, CHECK_SECONDS))
-    outcome = await commands.run(work.command, tree, seconds, prepare=work.prepare, tests=False)
+        return await run_preflight(
+            commands, tree, work.prepare, work.command, min(seconds, CHECK_SECONDS), work.check_report
+        )
+    outcome = await commands.run(
+        work.command, tree, seconds, prepare=work.prepare, tests=False, report=work.check_report
+    )
     return Checked(
         passed=outcome.exit_code == 0,
         executed=outcome.sandbox != "none",

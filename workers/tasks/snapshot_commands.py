@@ -2,6 +2,9 @@
 
 import math
 import os
+import posixpath
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.errors import Unavailable
@@ -16,6 +19,7 @@ from codeconvoy.workers.sandbox.sandbox import Stdio
 
 OUTPUT_CHARS = 8_000
 """Of the end of what a command writes."""
+_ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +45,8 @@ class SnapshotCommands:
         prepare: str,
         tests: bool,
         stdio: Stdio | None = None,
+        report: str = "",
+        arguments: Sequence[str] = (),
     ) -> CommandOutcome:
         """Run a command on a snapshot.
 
@@ -51,6 +57,8 @@ class SnapshotCommands:
             prepare: the job's command that installs what the snapshot depends on; empty: there is none.
             tests: see `command_run.run`.
             stdio: connects the command to the user of `convoy shell`.
+            report: the job's `check_report`.
+            arguments: the command's `"$@"`. They are appended if it does not use them.
 
         Raises:
             AgentError: `prepare` has failed.
@@ -61,7 +69,7 @@ class SnapshotCommands:
             return not_executed(why)
         limits = _limits_on(tree, seconds)
         return await run(
-            command,
+            _with_arguments(command, arguments) if arguments else command,
             tree.write,
             prepared.add_room(limits) if prepared else limits,
             read_only=tree.shared,
@@ -71,7 +79,14 @@ class SnapshotCommands:
             directory=self.directory,
             log=self.log if stdio is None else None,
             stdio=stdio,
+            junit=posixpath.normpath(posixpath.join(self.directory, report)) if report else "",
         )
+
+
+def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
+    """Return a shell's argv. The arguments are never part of the text that it parses."""
+    line = command if _ALL_ARGUMENTS.search(command) else f'{command.rstrip()} "$@"'
+    return ["/bin/sh", "-c", line, "sh", *arguments]
 
 
 def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:

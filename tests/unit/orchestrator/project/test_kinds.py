@@ -1,7 +1,10 @@
 """The commands that `convoy init` detects."""
 
+from pathlib import Path
+
 import pytest
 
+from codeconvoy.orchestrator.project.defaults import JobDefaults
 from codeconvoy.orchestrator.project.kinds import detect_kinds
 from codeconvoy.orchestrator.project.manifests import ProjectFiles
 from codeconvoy.schemas.errors import BadInput
@@ -70,3 +73,32 @@ def test_manifests_of_subfolders_do_not_count():
 def test_a_broken_manifest_is_named():
     with pytest.raises(BadInput, match=r"package\.json: it does not parse"):
         detect({"package.json": "{"})
+
+
+@pytest.mark.parametrize(
+    ("files", "report"),
+    [
+        ({"uv.lock": "", **TESTS}, ".convoy-junit.xml"),
+        ({"setup.py": "", "test.py": ""}, None),
+        ({"package.json": '{"scripts": {"test": "vitest && eslint"}}'}, None),
+        ({"package.json": '{"scripts": {"test": "jest"}}'}, None),
+        (
+            {"package.json": '{"scripts": {"test": "jest"}, "dependencies": {"jest-junit": ""}}'},
+            ".convoy-junit.xml",
+        ),
+        ({"Cargo.toml": ""}, None),
+        (
+            {"Cargo.toml": "", ".config/nextest.toml": "profile.ci.junit.path = 'j.xml'"},
+            "target/nextest/ci/j.xml",
+        ),
+    ],
+)
+def test_a_report_is_offered_if_the_project_can_write_one(files, report):
+    reporting = detect(files)[0].reporting
+    assert (reporting and reporting.check_report) == report
+
+
+def test_the_report_moves_with_its_check_and_does_not_outlive_it():
+    defaults = JobDefaults(check="a", check_report="r.xml", recheck="b").moved(Path("/x"), Path("/x/y"))
+    assert defaults == JobDefaults(check="cd .. && a", check_report="../r.xml", recheck="cd .. && b")
+    assert defaults.overridden(check="c", check_report=None) == JobDefaults(check="c")

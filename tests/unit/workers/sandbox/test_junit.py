@@ -1,0 +1,120 @@
+"""JUnit reports of real tools, broken ones, and how a command's reports are found."""
+
+import asyncio
+import os
+from pathlib import Path
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
+from codeconvoy.schemas.errors import InvalidReport
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.junit import FailedTest, arguments_for, parse_report
+from codeconvoy.workers.sandbox.junit_files import MAX_FILE_BYTES, JunitFiles
+from tests.support.git_repos import repository
+
+REPORTS = Path(__file__).parents[3] / "data" / "junit"
+CART = "tests/test_cart.py"
+
+
+def failing(name):
+    return f'<testsuite><testcase name="{name}"><failure/></testcase></testsuite>'.encode()
+
+
+@pytest.mark.parametrize(
+    ("tool", "failed", "arguments"),
+    [
+        (
+            "pytest",
+            [
+                "tests.test_broken",
+                "tests.test_cart.TestTotal::test_text[$(id); 'c']",
+                "tests.test_cart::test_fails",
+                "tests.test_cart::test_teardown",
+            ],
+            [
+                "tests/test_broken.py",
+                f"{CART}::TestTotal::test_text[$(id); 'c']",
+                f"{CART}::test_fails",
+                f"{CART}::test_teardown",
+            ],
+        ),
+        ("jest", ["broken.test.js", "cart.test.js::cart adds (1 + 1)"], ["broken.test.js", "cart.test.js"]),
+        (
+            "vitest",
+            ["broken.test.js", "cart.test.js::cart > adds (1 + 1)"],
+            ["broken.test.js", "cart.test.js"],
+        ),
+        (
+            "gotestsum",
+            [
+                f"example.com/shop/{test}"
+                for test in ("broken::TestMain", "cart::TestTotal", "cart::TestTotal/two_items")
+            ],
+            ["TestMain", "TestTotal"],
+        ),
+        ("nextest", ["shop::cart::fails"], ["cart::fails"]),
+        ("surefire", ["shop.CartTest::divides(int)[2]", "shop.CartTest::fails"], ["shop.CartTest"]),
+    ],
+)
+def test_the_failed_tests_of_real_tools(tool, failed, arguments):
+    report = parse_report((REPORTS / f"{tool}.xml").read_bytes())
+    assert sorted(map(str, report.failed)) == failed
+    assert list(arguments_for(report.failed, {CART, "tests/test_broken.py"})) == arguments
+
+
+@pytest.mark.parametrize(
+    ("content", "reason"),
+    [
+        (b"", "well-formed"),
+        (failing("a")[:-5], "well-formed"),
+        (b'<?xml version="1.0" encoding="none"?><testsuite/>', "well-formed"),
+        (b"<project/>", "root"),
+        (b'<!DOCTYPE a [<!ENTITY b "c">]><testsuite>&b;</testsuite>', "DOCTYPE"),
+        (b"<testsuite>" * 101, "nested"),
+    ],
+)
+def test_other_files_are_refused(content, reason):
+    with pytest.raises(InvalidReport, match=reason):
+        parse_report(content)
+
+
+def test_colour_codes_do_not_spoil_a_report():
+    assert len(parse_report(failing("\x1b[31m&#27;a")).failed) == 1
+
+
+@pytest.mark.parametrize("name", ["--help", "@options", "", pytest.param("a" * 2_000, id="long")])
+def test_one_unsafe_name_rules_out_the_recheck(name):
+    assert arguments_for({FailedTest("", "b"), *parse_report(failing(name)).failed}, ()) == ()
+
+
+def test_only_regular_files_that_the_command_wrote_count(tmp_path):
+    checkout = tmp_path / "checkout"
+    for folder in ("a/out", "b/c/out", "../out"):
+        (checkout / folder).mkdir(parents=True)
+        (checkout / folder / "old.xml").write_bytes(failing("old"))
+        os.utime(checkout / folder / "old.xml", (0, 0))
+    files = JunitFiles(checkout, "**/out/*.xml")
+    assert "no report" in files.read().problem
+    (checkout / "a/out/old.xml").write_bytes(failing("rewritten"))
+    (checkout / "b/c/out/new.xml").write_bytes(failing("new"))
+    (checkout / "out").symlink_to(tmp_path / "out")
+    (checkout / "a/out/link.xml").symlink_to(tmp_path / "out/old.xml")
+    os.mkfifo(checkout / "a/out/pipe.xml")
+    assert {test.name for test in files.read().failed} == {"rewritten", "new"}
+    os.truncate(checkout / "a/out/old.xml", MAX_FILE_BYTES + 1)
+    assert "exceed 64 MiB" in files.read().problem
+
+
+@pytest.mark.parametrize("printing", ["printf '[%s]'\n", "printf '[%s]' \"$@\"; true"])
+def test_names_are_arguments_and_the_report_overrules_the_exit_status(tmp_path, printing):
+    repo = repository(tmp_path / "repo", {"web/made": failing("a")})
+    settings = load_settings(cache=tmp_path / "cache")
+    commands, tree = local_commands(settings, "web", CommandLog()), local_tree(settings, str(repo), "HEAD")
+    line, names = f"cp made ../r.xml; {printing}", ["$(echo x); 'y", "*"]
+    outcome = asyncio.run(
+        commands.run(line, tree, 60, prepare="", tests=False, report="../r.xml", arguments=names)
+    )
+    assert outcome.output_tail == b"[$(echo x); 'y][*]\nexit status 0, but its report lists 'a' as failed\n"
+    assert outcome.exit_code == 1

@@ -7,6 +7,7 @@ from codeconvoy.schemas.votes import Held
 
 MAX_ANSWER_CHARS = 100_000
 """The length of a coding agent's final message that is kept."""
+UNKNOWN_SNAPSHOT = -1
 
 
 class _Result(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -60,6 +61,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The problem that a preflight has found."""
     remedy: str = ""
     """What to do if `prepare` or the check has failed in a preflight."""
+    snapshot: int = UNKNOWN_SNAPSHOT
+    """The change whose files were checked; -1: it was not recorded."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):
@@ -114,6 +117,21 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     """The last change that is on the branch."""
     rewritten: int = 0
     """People have rewritten the branch up to this change, so these may have no commit of their own."""
+    checked_commit: str = ""
+    """The commit on the branch that holds the snapshot `PublishWork.checked`; empty: there is none."""
+    needs_check: bool = False
+    """Checking the head and publishing again may put more on the branch."""
+    withheld: int = 0
+    """The number of changes that have landed, and that the gate keeps off the branch."""
+    red_branch: str = ""
+    """The branch that holds those changes, if they fail the check."""
+    is_unchecked: bool = False
+    """The workspace has a gate, but has never passed its check."""
+
+    @property
+    def job_commit(self) -> str:
+        """The commit that a job names as its result: the one that has passed its check, or else the tip."""
+        return self.checked_commit or self.commit
 
 
 Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published

@@ -10,6 +10,7 @@ from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, StrategyOverride
 from codeconvoy.schemas.proposals import MergeTry, Terms
+from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
 from codeconvoy.schemas.votes import Approval, Ballot, Held
 
 
@@ -167,10 +168,12 @@ class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
 
 class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PublishWork"):
-    """Write all changes of the workspace to its branch."""
+    """Write the changes of the workspace to its branch. With a gate, only those that have passed it."""
 
     is_interim: bool = False
     """The job is still running, and has landed changes through the gate."""
+    checked: int = UNKNOWN_SNAPSHOT
+    """The change whose snapshot has passed the job's check; -1: none."""
 
 
 class MergeWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeWork"):

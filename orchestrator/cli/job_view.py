@@ -155,7 +155,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "spent": spent(job),
         "tally": job.tally,
         "branch": published.branch if published else "",
-        "commit": published.commit if published else "",
+        "commit": published.job_commit if published else "",
         "base_commit": published.base_commit if published else "",
         "commits": published.commits if published else 0,
         "facts": job.facts,

@@ -16,10 +16,10 @@ are paid for, end first.
 
 from collections.abc import Sequence
 
-from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
+from codeconvoy.schemas.job.publication import publication_failure, start_check, start_publication
 from codeconvoy.schemas.job.stages import judge_again, judgements
 from codeconvoy.schemas.job.state import NEVER, Happening, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
@@ -28,7 +28,7 @@ from codeconvoy.schemas.job.written_tests import kept_tests
 from codeconvoy.schemas.job_facts import CloseAnswered, JobFinished, JobStatus
 from codeconvoy.schemas.proposals import Close
 from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import CheckWork, PublishWork, RevertWork
+from codeconvoy.schemas.tasks import RevertWork
 
 
 def end_if_over(step: Step) -> None:
@@ -40,35 +40,11 @@ def end_if_over(step: Step) -> None:
         if job.close_deadline == NEVER:
             step.change(status=JobStatus.ENDING, closes=job.closes + 1, close_deadline=step.no_deadline_yet)
             ask_to_close(step)
-    elif job.ends_as is None and _needs_check(step) and not _has_begun(step, "check"):
-        work = CheckWork(
-            command=step.spec.check, prepare=step.spec.prepare, check_report=step.spec.check_report
-        )
-        step.send_to_service(_task_id(step, "check"), work)
-    else:
+    elif not start_check(step):
         if job.ends_as is None:
             step.ends(*_outcome(step))
-        if _publishes(step) and not _has_begun(step, "publish"):
-            step.send_to_service(_task_id(step, "publish"), PublishWork())
-        else:
+        if not start_publication(step):
             _finish(step)
-
-
-def _needs_check(step: Step) -> bool:
-    """Whether the job ends with a check. A gate's branch gets no change without one."""
-    return bool(step.spec.check or (step.job.has_gate and step.tally.changes))
-
-
-def _publishes(step: Step) -> bool:
-    return step.job.imported is not None and not step.spec.plan_only
-
-
-def _task_id(step: Step, kind: str) -> str:
-    return ids.task_id(step.job.job_id, kind, "", "")
-
-
-def _has_begun(step: Step, kind: str) -> bool:
-    return _task_id(step, kind) in step.tasks
 
 
 def give_up(step: Step, status: JobStatus, reason: str) -> None:
@@ -170,14 +146,13 @@ def _finish(step: Step) -> None:
     job = step.job
     assert job.ends_as is not None, "finished once the end is decided"
     published, status, reason = job.published, job.ends_as, job.reason
-    if _publishes(step) and step.tasks[_task_id(step, "publish")].status is not TaskStatus.DONE:
-        why = step.tasks[_task_id(step, "publish")].reason
-        status, reason = JobStatus.FAILED, f"{reason}; not published: {why}"[: 2 * MAX_END_CHARS]
+    if failure := publication_failure(step):
+        status, reason = JobStatus.FAILED, f"{reason}; {failure}"[: 2 * MAX_END_CHARS]
     finished = JobFinished(
         status=status,
         reason=reason,
         branch=published.branch[:MAX_END_CHARS] if published else "",
-        commit=published.commit[:MAX_END_CHARS] if published else "",
+        commit=published.job_commit[:MAX_END_CHARS] if published else "",
     )
     step.change(status=status, ends_as=status, reason=reason)
     step.commands.append(Say(finished))

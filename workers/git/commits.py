@@ -209,6 +209,7 @@ def _message(workspace: str, change: Change) -> str:
             agent=change.agent_id,
             role=change.role,
             merged_by=change.merged_by or "",
+            check="passed" if change.stamp is not None and change.stamp.is_green else "",
         ),
         body,
         [_address_of(reviewer) for reviewer in change.reviewed_by],

@@ -37,6 +37,7 @@ _KEYS = {
     "agent": "Convoy-Agent",
     "role": "Convoy-Role",
     "merged_by": "Convoy-Merged-By",
+    "check": "Convoy-Check",
 }
 
 
@@ -52,6 +53,8 @@ class Trailers:
     role: str = ""
     merged_by: str = ""
     """The strategy that resolved a conflict of the change; empty: there was none."""
+    check: str = ""
+    """`passed` on the last commit of a batch: the gate has checked exactly its files."""
 
 
 def one_line(text: str, limit: int) -> str:

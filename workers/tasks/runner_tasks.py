@@ -165,6 +165,7 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         executed=outcome.sandbox != "none",
         exit_code=outcome.exit_code,
         detail=output_of(outcome),
+        snapshot=tree.number,
     )
 
 

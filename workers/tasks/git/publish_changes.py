@@ -1,38 +1,37 @@
 """Publishes the changes of a workspace: one commit each, in their order, on the workspace's branch."""
 
 import asyncio
+import logging
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext, suppress
 
 import msgspec
 
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
 from codeconvoy.schemas.events import Entry
-from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import GIT_ROLE
-from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.results import Published
-from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.git.commits import Landed, Rules, write_commits
-from codeconvoy.workers.git.identity import read_identity
-from codeconvoy.workers.git.incoming import Lineage, contains, incoming
+from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Published
+from codeconvoy.schemas.tasks import PublishWork, Task
+from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.pruned import open_base, restore
-from codeconvoy.workers.git.publish import check_not_checked_out, move_branch
+from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Source, ref_tip
-from codeconvoy.workers.git.trees import entry_at, files_of, hides_files
-from codeconvoy.workers.projection.protocol import Change, SeenFile, WorkspaceView
+from codeconvoy.workers.git.trees import entry_at
+from codeconvoy.workers.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.tasks.git.checked_changes import awaits_check, commit_of, last_publishable
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.git.write_changes import how_to_get, write_changes
 
 _TRIES = 5
 """Publications that others may overtake before the task is put off."""
-_MAX_NAMED = 50
-_BATCH = 200
-"""Changes that are written at once: their contents are in memory."""
+
+logger = logging.getLogger(__name__)
 
 
 async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
-    """Bring the workspace's branch up to its last change.
+    """Bring the workspace's branch up to its last change or, with a gate, to the last green one.
 
     Raises:
         BadInput: the branch can't be moved without losing something; names what to do.
@@ -41,7 +40,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
     await access.workspaces.snapshot(task.workspace, (), task.after)  # waits until it is there
     await access.workspaces.catch_up(task.workspace)
     view = await access.view(task.workspace)
-    source = await _open(access, view)
+    work, source = _work_of(task), await _open(access, view)
     for _ in range(_TRIES):
         view, tip = await read_branch(access, view.name, source)
         if conflict := await take_in_branch(access, task, view, source, tip):
@@ -49,10 +48,14 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
             raise BadInput(
                 "branch", reason, "Resolve it (convoy conflicts), or move the commit to another branch"
             )
-        ref, left_out = await _take_in_ref(access, await access.view(view.name), source)
         view = await access.view(view.name)
-        published = await _publish(access, view, source, tip, ref)
+        ref, left_out = await _take_in_ref(access, view, source) if _takes_in_ref(view, work) else (None, "")
+        view = await access.view(view.name)
+        published = await _publish(access, task, view, source, tip, ref)
         if published is not None:
+            if published.withheld and view.gate.red is not None and not work.is_interim:
+                red_branch = await _publish_red(access, view, source, published)
+                published = msgspec.structs.replace(published, red_branch=red_branch)
             return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE, summary=left_out)
     raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
 
@@ -71,15 +74,8 @@ async def _open(access: WorkspaceAccess, view: WorkspaceView) -> Source:
     except BadInput as bad:
         if not changes:
             raise
-        raise BadInput(bad.field, bad.reason, f"{bad.remedy}. {_how_to_get(view.name, changes)}") from bad
+        raise BadInput(bad.field, bad.reason, f"{bad.remedy}. {how_to_get(view.name, changes)}") from bad
     return source
-
-
-def _how_to_get(workspace: str, changes: Sequence[Change]) -> str:
-    """Name the files of changes that can't be published, and the command that prints them."""
-    paths = sorted({path for change in changes if not change.commit for path, _, _ in change.files})
-    command = f"convoy state --workspace {workspace} --raw PATH"
-    return f"`{command}` prints each unpublished file: {first_names(paths, _MAX_NAMED)}"
 
 
 async def _take_in_ref(
@@ -93,33 +89,104 @@ async def _take_in_ref(
     return (None, f"without {view.base.ref} at {tip[:12]}: {reason}") if reason else (tip, "")
 
 
+def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
+    """Whether the ref may be taken in now. It lands unchecked, which spoils a running step of the gate."""
+    return not work.is_interim and not view.gate.queue
+
+
 async def _publish(
-    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None, ref: str | None
+    access: WorkspaceAccess, task: Task, view: WorkspaceView, source: Source, tip: str | None, ref: str | None
 ) -> Published | None:
-    """Write the changes that the branch doesn't hold yet, and move it. None if it has moved meanwhile."""
+    """Write the changes that the branch may hold and doesn't yet. None if it has moved meanwhile."""
+    work, repo, gate = _work_of(task), source.repo, view.gate
     lineage = await access.unpublished(view, source)
-    if tip and view.published and lineage.since and not contains(source.repo, tip, view.published.commit):
+    if tip and view.published and lineage.since and not contains(repo, tip, view.published.commit):
         return None  # another worker has published since the tip was read
-    start, number = await asyncio.to_thread(_start, lineage, source, tip)
-    changes = list(_unwritten(source, start, lineage.after(number)))
-    commit = tip if tip is not None and contains(source.repo, tip, start) else start
-    is_deleted = tip is None and number > 0
-    if changes or is_deleted:
-        check_not_checked_out(source, view.base.branch)
-        paths = {path for change in changes for path, _, _ in change.files}
-        sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
-        with access.tracing.span("convoy.publish", sizes):
-            commit = await _write(access, source, lineage, start, changes, tip, ref)
-            if not await asyncio.to_thread(move_branch, source, view.base.branch, tip, commit):
+    commit, number = await asyncio.to_thread(_start, lineage, source, tip)
+    is_ours = tip is None or (contains(repo, commit, tip) and not 0 < number == lineage.rewritten)
+    until = last_publishable(view, lineage, number, None if is_ours else tip)
+    if until is not None and not (work.is_interim and gate.green is None):
+        # A running job does not wait for a user who looks at the branch: it publishes again at its end.
+        with suppress(CheckedOut) if work.is_interim else nullcontext():
+            changes = lineage.after(number)[: until - number]
+            merged = ref if until == view.changes else None  # its edits may be in any change
+            moved = await _advance(access, source, lineage, view.base.branch, tip, commit, changes, merged)
+            if moved is None:
                 return None
+            commit, number = moved, until
+    checked = (
+        commit if work.checked == until else await _find_commit(access, view, source, commit, work.checked)
+    )
+    is_check_outdated = gate.green is None and work.checked != UNKNOWN_SNAPSHOT and not checked
     return Published(
         branch=view.base.branch,
         commit=commit,
         base_commit=view.base.commit,
-        commits=view.changes,
-        change=view.changes,
+        commits=number,
+        change=number,
         rewritten=lineage.rewritten,
+        checked_commit=checked,
+        needs_check=is_check_outdated or awaits_check(view, lineage, number, task.after),
+        withheld=view.changes - number,
+        is_unchecked=view.base.gate is not None and gate.green is None,
     )
+
+
+def _work_of(task: Task) -> PublishWork:
+    assert isinstance(task.work, PublishWork), "only such tasks publish"
+    return task.work
+
+
+async def _advance(
+    access: WorkspaceAccess,
+    source: Source,
+    lineage: Lineage,
+    branch: str,
+    tip: str | None,
+    start: str,
+    changes: Sequence[Change],
+    ref: str | None = None,
+) -> str | None:
+    """Write changes on top of `start`, and move a branch there. None if it is no longer at `tip`."""
+    changes = list(_unwritten(source, start, changes))
+    is_deleted = tip is None and start != lineage.base
+    if not changes and not is_deleted:
+        return tip if tip is not None and contains(source.repo, tip, start) else start
+    check_not_checked_out(source, branch)
+    paths = {path for change in changes for path, _, _ in change.files}
+    sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
+    with access.tracing.span("convoy.publish", sizes):
+        commit = await write_changes(access, source, lineage, start, changes, tip, ref)
+        return commit if await asyncio.to_thread(move_branch, source, branch, tip, commit) else None
+
+
+async def _find_commit(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str, number: int
+) -> str:
+    if number == UNKNOWN_SNAPSHOT:
+        return ""
+    lineage = await access.lineage(view, source, max(number - 1, 0))
+    return await asyncio.to_thread(commit_of, source.repo, lineage, tip, number)
+
+
+async def _publish_red(access: WorkspaceAccess, view: WorkspaceView, source: Source, green: Published) -> str:
+    """Put a red head on a branch of its own, and return its name; empty if that can't be done.
+
+    A failure does not fail the task: the result branch is written, and the changes stay in the workspace.
+    """
+    branch, lineage = f"{green.branch}-red", await access.lineage(view, source)
+    try:
+        tip = await asyncio.to_thread(branch_tip, source, check_branch(branch))
+        start, number = await asyncio.to_thread(_start, lineage, source, tip)
+        if tip is not None and tip != start and not contains(source.repo, green.commit, tip):
+            raise BadInput("branch", "it has commits of people", "Merge or delete it")
+        if not contains(source.repo, start, green.commit):
+            start, number = green.commit, green.change
+        moved = await _advance(access, source, lineage, branch, tip, start, lineage.after(number))
+    except (BadInput, Unavailable) as error:
+        logger.warning("branch %a was not written: %s", branch, error)
+        return ""
+    return branch if moved else ""
 
 
 def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterator[Change]:
@@ -142,90 +209,3 @@ def _start(lineage: Lineage, source: Source, tip: str | None) -> tuple[str, int]
     if tip is None:
         return (known.commit, known.change) if known and known.commit in source.repo else (lineage.base, 0)
     return lineage.newest_in(source.repo, tip)
-
-
-async def _write(
-    access: WorkspaceAccess,
-    source: Source,
-    lineage: Lineage,
-    start: str,
-    changes: Sequence[Change],
-    tip: str | None,
-    ref: str | None,
-) -> str:
-    """Write a commit for each change. The last one contains the branch's present tip."""
-    repo, paths = source.repo, {path for change in changes for path, _, _ in change.files}
-    with await access.attributes(source, lineage.workspace, paths) as attributes:
-        is_filtered = any(map(attributes.filter_of, paths))
-        committed = await _committed_blobs(access, source, lineage) if is_filtered else ()
-        rules = Rules(
-            attributes, committed, {path for path in paths if hides_files(repo, lineage.base, path)}
-        )
-        rules.check(changes)
-        commit = start
-        for at in range(0, len(changes), _BATCH):
-            batch = changes[at : at + _BATCH]
-            commit = await _write_batch(access, source, lineage, commit, batch, rules)
-
-        async def merge(parent: str, other: str) -> str:
-            """Merge a commit that took no number, since the workspace already had its edits."""
-            message = f"Merge commit '{other[:12]}'"
-            taken = msgspec.structs.replace(changes[-1], files=(), commit=other, message=message)
-            return await _write_batch(access, source, lineage, parent, [taken], rules)
-
-        if tip is not None and not contains(repo, commit, tip):
-            commit = await merge(commit, tip)
-        if ref is not None and changes:
-            # After a squash, git needs this parent to merge later edits of the same lines into the ref.
-            squashed = await asyncio.to_thread(incoming, repo, ref, [commit])
-            if any(map(is_normal, squashed or ())):
-                commit = await merge(commit, ref)
-    return commit
-
-
-async def _committed_blobs(access: WorkspaceAccess, source: Source, lineage: Lineage) -> set[str]:
-    """The blobs of the base commit, and of all commits that the workspace has taken in."""
-    base = await asyncio.to_thread(files_of, source.repo, lineage.base)
-    changes = await access.workspaces.changes(lineage.workspace)
-    taken = (after for change in changes if change.commit for _, _, after in change.files)
-    return {entry.blob for entry in (*base.values(), *taken) if entry}
-
-
-async def _write_batch(
-    access: WorkspaceAccess,
-    source: Source,
-    lineage: Lineage,
-    parent: str,
-    changes: Sequence[Change],
-    rules: Rules,
-) -> str:
-    wanted = [
-        SeenFile(path, after, change.number, change.offset)
-        for change in changes
-        for path, _, after in change.files
-        if after is not None
-    ]
-    read = await access.workspaces.contents(lineage.workspace, wanted)
-    contents: dict[int, dict[str, bytes]] = {change.number: {} for change in changes}
-    for file in read:
-        if file.content is not None:
-            contents[file.change][file.path] = file.content
-
-    def write() -> str:
-        landed, heads = [], [parent]
-        for change in changes:
-            if change.commit and change.commit not in source.repo:
-                reason = f"commit {change.commit[:12]}, which change {change.number} has taken in, is gone"
-                remedy = f"Push it again, to any branch. {_how_to_get(lineage.workspace, changes)}"
-                raise Unavailable("git repository", reason, remedy)
-            found = incoming(source.repo, change.commit, heads) if change.commit else None
-            if found is None:
-                landed.append(Landed(change, contents[change.number]))
-                continue
-            unlisted = {path: sides for path, sides in found.items() if not is_normal(path)}
-            landed.append(Landed(change, contents[change.number], change.commit, unlisted))
-            heads.append(change.commit)
-        identity = read_identity(access.identity, source)
-        return write_commits(source.repo, lineage.workspace, parent, landed, rules, identity)
-
-    return await asyncio.to_thread(write)

@@ -1,0 +1,64 @@
+"""The last tasks of a job: its check, and the publication of what has passed it.
+
+A person may push to the branch between the two. Then both are repeated, a bounded number of times.
+"""
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Published
+from codeconvoy.schemas.tasks import CheckWork, PublishWork
+
+MAX_CHECKS = 3
+
+
+def start_check(step: Step) -> bool:
+    """Dispatch the check if it is due. Return whether the job has to wait for it."""
+    job, spec = step.job, step.spec
+    checks, publications = _tasks(step, "check"), _tasks(step, "publish")
+    if publications:
+        result = publications[-1].result
+        may_repeat = len(publications) == len(checks) < MAX_CHECKS and not job.is_cancel_requested
+        is_due = may_repeat and isinstance(result, Published) and result.needs_check
+    else:  # a gate's branch gets no change without a check
+        is_due = (
+            job.ends_as is None and not checks and bool(spec.check or (job.has_gate and step.tally.changes))
+        )
+    if is_due:
+        work = CheckWork(command=spec.check, prepare=spec.prepare, check_report=spec.check_report)
+        step.send_to_service(_task_id(step, "check", len(checks)), work)
+    return is_due
+
+
+def start_publication(step: Step) -> bool:
+    """Dispatch the publication if it is due. Return whether the job has to wait for it."""
+    checks, publications = len(_tasks(step, "check")), len(_tasks(step, "publish"))
+    if step.job.imported is None or step.spec.plan_only or publications >= max(1, checks):
+        return False
+    step.send_to_service(_task_id(step, "publish", publications), PublishWork(checked=_last_passed(step)))
+    return True
+
+
+def publication_failure(step: Step) -> str:
+    """Return what is wrong with the branch of a job whose tasks have all ended; empty if nothing is."""
+    publications, published = _tasks(step, "publish"), step.job.published
+    if publications and publications[-1].status is not TaskStatus.DONE:
+        return f"not published: {publications[-1].reason}"
+    if published is not None and _last_passed(step) != UNKNOWN_SNAPSHOT and not published.checked_commit:
+        return f"the work has passed the check, but not with what people have put on {published.branch!a}"
+    return ""
+
+
+def _last_passed(step: Step) -> int:
+    results = (state.result for state in _tasks(step, "check"))
+    passed = (result.snapshot for result in results if isinstance(result, Checked) and result.passed)
+    return max(passed, default=UNKNOWN_SNAPSHOT)
+
+
+def _tasks(step: Step, kind: str) -> list[TaskState]:
+    task_ids = (_task_id(step, kind, ordinal) for ordinal in range(MAX_CHECKS))
+    return [step.tasks[task_id] for task_id in task_ids if task_id in step.tasks]
+
+
+def _task_id(step: Step, kind: str, ordinal: int) -> str:
+    return ids.task_id(step.job.job_id, kind, "", "", ordinal)

@@ -122,6 +122,8 @@ class ConflictResolved(
     after: Entry | None
     strategy: Strategy
     tried: tuple[Tried, ...] = ()
+    rules: tuple[str, ...] = ()
+    """The rules that a structural merge has used."""
 
 
 class ReviewSubmitted(

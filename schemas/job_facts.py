@@ -123,6 +123,8 @@ class RoundAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     summary: str = ""
     usage: Usage | None = None
     seconds: float = 0.0
+    rules: tuple[str, ...] = ()
+    """The rules that a structural merge has used."""
 
 
 class MergeBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeBegun"):

@@ -18,6 +18,7 @@ from codeconvoy.schemas.gate_records import (
     Stamp,
 )
 from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.schemas.merge_rules import needs_check
 from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.votes import Approval, Held
 
@@ -162,6 +163,13 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The held proposal to which a tester has added tests. This one has the edits of both, and is held."""
     approval: Approval | None = None
     """The votes by which the job has accepted these edits."""
+    rules: tuple[str, ...] = ()
+    """The rules that a structural merge has used."""
+
+    @property
+    def needs_check(self) -> bool:
+        """Whether it was merged by a rule whose result may land only after the job's check has passed."""
+        return needs_check(self.rules)
 
 
 class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Unmerged"):

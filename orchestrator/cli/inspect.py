@@ -160,8 +160,9 @@ def about(event: Event) -> str:
             return f"trying {strategy}"
         case ResolutionFailed(reason=reason):
             return first_line(reason)
-        case ConflictResolved(strategy=strategy):
-            return f"merged by {strategy}: {event.summary}"
+        case ConflictResolved(strategy=strategy, rules=rules):
+            named = f" ({', '.join(rules)})" if rules else ""
+            return f"merged by {strategy}{named}: {event.summary}"
         case ReviewSubmitted(approved=approved, lens=lens, comments=comments):
             vote = "approved" if approved else "rejected"
             return f"{vote} change {event.snapshot} ({lens}) {'; '.join(comments)}".rstrip()

@@ -445,6 +445,8 @@ def _results(job: JobState) -> Iterator[tuple[str, str]]:
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in merged)
         total = sum(resolved.values())
         yield "merged", f"{total} edit{'s' * (total != 1)} of files that others edited at once: {ways}"
+    if job.tally.rules:
+        yield "rules", plain(", ".join(job.tally.rules))
     if unresolved := job.tally.unresolved:
         tries = sorted(unresolved.items(), key=lambda one: -one[1])
         yield "conflicts", f"{job.tally.conflicts}; failed tries: " + ", ".join(f"{n} {c}" for n, c in tries)

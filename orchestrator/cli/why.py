@@ -92,6 +92,8 @@ def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
         rows.append(("commit", f"{change.commit}, which a person has made"))
     if change.merged_by is not None:
         rows.append(("merged by", change.merged_by))
+    if change.rules:
+        rows.append(("rules", ", ".join(change.rules)))
     rows.append(("task", f"{change.task_id}, round {change.round}{goal}"))
     if found.job is not None and found.job.spec is not None:
         rows.append(("job", f"{change.job_id}  {found.job.status}: {first_line(goal_of(found.job.spec))}"))
@@ -133,7 +135,7 @@ def why_json(found: Causes) -> dict[str, Any]:
 
 def _change_json(change: Change) -> dict[str, Any]:
     names = ("number", "job_id", "task_id", "round", "role", "agent_id", "summary", "timestamp", "snapshot")
-    return {name: getattr(change, name) for name in (*names, "commit", "merged_by")}
+    return {name: getattr(change, name) for name in (*names, "commit", "merged_by", "rules")}
 
 
 def _event_json(event: Event) -> dict[str, Any]:

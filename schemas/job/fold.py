@@ -168,6 +168,7 @@ def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         tally,
         proposals=more(tally.proposals, outcome) if is_edit else tally.proposals,
         stale_reads=tally.stale_reads + len(fact.answer.stale),
+        rules=tuple(sorted({*tally.rules, *fact.rules})),
     )
 
 

@@ -287,6 +287,8 @@ class Tally(_State, frozen=True, kw_only=True):
     """Rounds after the first."""
     failed_checks: int = 0
     """Proposals that the gate has sent back."""
+    rules: tuple[str, ...] = ()
+    """The rules that structural merges have used."""
 
 
 class JobState(_State, frozen=True, kw_only=True):

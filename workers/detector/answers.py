@@ -112,6 +112,7 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
         proposal=offset if has_landed else conflict.proposal if conflict else own,
         changed=tuple(changed.path for changed in verdict.changed[:MAX_FILES]),
         merged_by=proposed.merge.strategy if proposed.merge and has_landed else None,
+        rules=proposed.rules if has_landed else (),
         agent_id=proposed.agent_id,
         summary=proposed.summary[:MAX_SUMMARY_CHARS],
         usage=proposed.usage,

@@ -71,7 +71,11 @@ def _landed(record: ProposalRecord, verdict: Verdict, answer: Answer, make: _Mak
         path, was, now = changed
         if conflict is not None and proposed.merge is not None and path in conflict.files:
             resolved = ConflictResolved(
-                before=was, after=now, strategy=proposed.merge.strategy, tried=conflict.tried
+                before=was,
+                after=now,
+                strategy=proposed.merge.strategy,
+                tried=conflict.tried,
+                rules=proposed.rules,
             )
             yield make(path, EventType.CONFLICT_RESOLVED, resolved)
         else:

@@ -140,6 +140,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         snapshot=proposed.snapshot,
         commit=proposed.commit,
         taken_from=proposed.taken_from,
+        rules=proposed.rules,
         merged_by=proposed.merge.strategy if proposed.merge else merged_earlier,
         files=verdict.changed,
         message=proposed.message,

@@ -72,6 +72,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The change's place in a batch; None if it has not gone through a gate."""
     reviewed_by: tuple[str, ...] = ()
     """The reviewers and the arbiter who approved the change before it landed."""
+    rules: tuple[str, ...] = ()
+    """The rules that a structural merge has used."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,7 @@ FOUND_AT: Mapping[str, int] = {
     "answers given once": 5,
     "answered round forgotten": 0,
     "end of a job forgotten": 0,
+    "needs ignored": 15,
     "outputs lost": 3,
     "contents dropped": 1,
     "a job for each record": 1,

@@ -267,7 +267,7 @@ def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
             yield from _role(name, f"pipeline.{stage}[{i}]", kind, roles)
             if name in names[:i]:
                 yield BadInput(f"pipeline.{stage}[{i}]", f"{name!r} is listed twice", "List each role once")
-    if spec.planner and not spec.plans_goals:
+    if spec.planner:
         yield from _role(spec.planner, "planner", RoleKind.PLAN, roles)
     if len(spec.pipeline.test) > 1:
         yield BadInput("pipeline.test", "only one role can write the tests", "Name one")
@@ -284,11 +284,16 @@ def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> I
     role = roles.get(name)
     if role is None:
         yield BadInput(field, f"unknown role {name!r}", did_you_mean(name, roles))
-    elif role.kind is not kind:
-        fit = ", ".join(sorted(other.name for other in roles.values() if other.kind is kind))
+    elif not _can_do(role, kind):
+        fit = ", ".join(sorted(other.name for other in roles.values() if _can_do(other, kind)))
         yield BadInput(
             field, f"{name!r} is a role for {role.kind}, not {kind}", f"Use one of: {fit or 'none yet'}"
         )
+
+
+def _can_do(role: Role, kind: RoleKind) -> bool:
+    """Whether a role does a kind of work. Every coding agent can plan."""
+    return role.kind is kind or (kind is RoleKind.PLAN and not role.needs_path)
 
 
 def _strategies(spec: JobSpec) -> Iterator[BadInput]:

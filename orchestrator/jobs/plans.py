@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, Retry
-from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.roles import Role, RoleKind
 
 
 def to_be_planned(spec: JobSpec, agents: tuple[str, ...]) -> JobSpec:
@@ -27,9 +27,12 @@ def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
     if spec.planner not in roles or roles[spec.planner].needs_path:
         return replace(spec, plans_goals=False)
     given, default = spec.pipeline, Pipeline()
+    authors = () if given.generate == default.generate else given.generate
+    if roles[spec.planner].kind is not RoleKind.EDIT:
+        authors = tuple(name for name in authors if name != spec.planner)
     pipeline = replace(
         given,
-        generate=(spec.planner,) if given.generate in ((), default.generate) else given.generate,
+        generate=authors or (spec.planner,),
         review=() if given.review == default.review else given.review,
         test=() if given.test == default.test else given.test,
     )

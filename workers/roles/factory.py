@@ -103,9 +103,9 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
     Raises:
         BadInput: the role can't be done as it is declared.
     """
-    if role.kind in (RoleKind.MERGE, RoleKind.PLAN) or role.next:
-        field = "kind" if role.kind in (RoleKind.MERGE, RoleKind.PLAN) else "next"
-        reason = "a coding agent edits, reviews or tests, and has no further providers"
+    if role.kind is RoleKind.MERGE or role.next:
+        field = "kind" if role.kind is RoleKind.MERGE else "next"
+        reason = "a coding agent plans, edits, reviews or tests, and has no further providers"
         raise BadInput(f"roles.{role.name}.{field}", reason, f"Leave {field} out, or use another provider")
     program = program_of(role)
     if setting := role.options.get("unsupported"):  # see `Account`

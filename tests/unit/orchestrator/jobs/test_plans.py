@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.jobs.job_yaml import parse
-from codeconvoy.orchestrator.jobs.plans import job_file_text
+from codeconvoy.orchestrator.jobs.plans import job_file_text, to_be_planned
 from codeconvoy.orchestrator.jobs.submissions import read_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import CODING_AGENT_SECONDS, Budget, JobSpec, OnMove, TaskSpec
@@ -72,3 +72,11 @@ def test_a_job_file_holds_exactly_the_job(goal):
     text = job_file_text(job)
     assert parse(text.encode()) == job
     assert "max_rounds" not in text
+
+
+def test_a_role_for_planning_gets_none_of_the_tasks(tmp_path):
+    (path := tmp_path / "roles.toml").write_text(
+        '[roles.architect]\nkind = "plan"\nprovider = "agent"\noptions.preset = "codex"'
+    )
+    job = to_be_planned(JobSpec(repository="/r", goal="g"), ("architect", "codex"))
+    assert read_job(msgspec.json.encode(job), load_roles(path)).pipeline.generate == ("codex",)

@@ -34,7 +34,18 @@ SIDE_BY_SIDE = (
     TaskSpec(role="g1", path="a.py", also=("b.py",)),
     TaskSpec(role="tester", path="a.py", kind=TaskKind.TEST),
 )
-SHAPES: list[dict[str, object]] = [{}, {"tasks": SIDE_BY_SIDE, "files": ()}, {"planner": "planner"}]
+IN_ORDER = (
+    TaskSpec(role="g1", path="a.py", id="first"),
+    TaskSpec(role="g2", path="a.py", needs=("first",)),
+    TaskSpec(role="tester", path="a.py", kind=TaskKind.TEST, id="tests", needs=("first",)),
+    TaskSpec(role="g1", path="c.py", needs=("tests",), priority=1),
+)
+SHAPES: list[dict[str, object]] = [
+    {},
+    {"tasks": IN_ORDER},
+    {"tasks": SIDE_BY_SIDE, "files": ()},
+    {"planner": "planner"},
+]
 SEEDS = st.integers(0, 2**32)
 
 
@@ -209,7 +220,9 @@ def test_random_runs_reach_every_status_of_a_task() -> None:
     """Else the tests above might be about nothing."""
     reached = set()
     for seed in range(100):
-        world = RandomWorld(spec(human=HumanSpec(deadline_seconds=100), parallel=seed % 2), seed)
+        world = RandomWorld(
+            spec(tasks=IN_ORDER, human=HumanSpec(deadline_seconds=100), parallel=seed % 2), seed
+        )
         for _ in range(40):
             world.happen()
             reached |= {state.status for state in world.state.tasks.values()}

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, TypeVar
 
 import msgspec
@@ -69,13 +70,18 @@ def test_a_task_is_found_by_the_beginning_of_its_id(tmp_path: Path) -> None:
 
 
 def test_several_tasks_that_begin_alike_are_named() -> None:
+    tasks: dict[str, Any] = {
+        task_id: SimpleNamespace(name=f"id-{task_id}") for task_id in ("abc", "abd", "ab")
+    }
+
     class Jobs:
         async def jobs(self) -> list[Any]:
-            return [type("Job", (), {"tasks": {"abc": 1, "abd": 2, "ab": 3}})]
+            return [SimpleNamespace(tasks=tasks)]
 
     with pytest.raises(BadInput, match="3 tasks begin with 'a': ab, abc, abd"):
         asyncio.run(find_task(Jobs(), "a"))  # type: ignore[arg-type]
-    assert asyncio.run(find_task(Jobs(), "ab"))[1] == 3  # type: ignore[arg-type, comparison-overlap]
+    assert asyncio.run(find_task(Jobs(), "ab"))[1] is tasks["ab"]  # type: ignore[arg-type]
+    assert asyncio.run(find_task(Jobs(), "id-abd"))[1] is tasks["abd"]  # type: ignore[arg-type]
 
 
 def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> None:

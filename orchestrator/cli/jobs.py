@@ -95,6 +95,9 @@ def run(
     parallel: ParallelOption = None,
     include_uncommitted: UncommittedOption = False,
     no_preflight: NoPreflightOption = False,
+    no_gate: Annotated[
+        bool, typer.Option("--no-gate", help="Land changes at once; check them at the end.")
+    ] = False,
     workspace: Annotated[
         str, typer.Option(help="With goals: open or continue this workspace, with its own branch.")
     ] = "",
@@ -136,6 +139,7 @@ def run(
         workspace=workspace,
         include_uncommitted=include_uncommitted,
         no_preflight=no_preflight,
+        no_gate=no_gate,
     )
     spec = spec_of_arguments(what, options, load_settings().cache)
     run_spec(spec, output)

@@ -37,6 +37,7 @@ class RunOptions:
     tester: str | None = None
     quorum: int | None = None
     arbiter: str | None = None
+    no_gate: bool = False
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -52,7 +53,9 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     else:
         raise _no_job_file(arguments)
     spec = msgspec.structs.replace(spec, accept=_accept_of(spec.accept, options))
-    return msgspec.structs.replace(spec, preflight=spec.preflight and not options.no_preflight)
+    return msgspec.structs.replace(
+        spec, preflight=spec.preflight and not options.no_preflight, gate=spec.gate and not options.no_gate
+    )
 
 
 def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:

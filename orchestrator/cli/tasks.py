@@ -178,12 +178,22 @@ def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None
     answer, has_landed = done.answer, done.answer.kind is AnswerKind.LANDED
     if output is Output.JSON:
         values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
-        print_json({"task_id": done.task_id, **values, "published": done.published})
+        print_json(
+            {
+                "task_id": done.task_id,
+                **values,
+                "published": done.published,
+                "check_output": answer.check_output,
+            }
+        )
     elif has_landed:
         stdout().print(plain(f"landed as change {answer.change}, {done.published}"), soft_wrap=True)
     else:
         stdout().print(plain(f"{answer.kind}: {answer.reason}"), soft_wrap=True)
-        if answer.kind is AnswerKind.SENT_BACK:
+        if answer.check_output:
+            stdout().print(plain(answer.check_output), soft_wrap=True)
+            stdout().print(plain(f"Get the draft as a patch: convoy task show {task} --diff"))
+        elif answer.kind is AnswerKind.SENT_BACK:
             stdout().print(f"Resolve it: convoy conflicts resolve {done.task_id} --take theirs")
     raise typer.Exit(0 if has_landed else 1)
 

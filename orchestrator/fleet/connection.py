@@ -240,6 +240,7 @@ async def connect(
         unsandboxed=settings.unsandboxed,
         own_machine=settings.own_machine,
         sandbox=settings.sandbox,
+        gate_checks=settings.gate_checks,
         servers=hosts_of(found.kafka, found.redis),
         redact=redactor_of(settings, roles, environment, found.redis),
         keep=Keep(settings.keep_prompts_seconds, settings.keep_prompts_megabytes),

@@ -72,6 +72,8 @@ class Fleet:
     sandbox: SandboxSettings = field(default_factory=SandboxSettings)
     identity: IdentitySettings = field(default_factory=IdentitySettings)
     """In whose name git workers commit and sign."""
+    gate_checks: int = 1
+    """Checks that a runner starts side by side for the gate of one workspace."""
 
     def store(self, name: str) -> RedisStore:
         """Where the fold engine of this name keeps its states."""

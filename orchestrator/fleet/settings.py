@@ -182,6 +182,8 @@ class Settings(BaseSettings):
     google_gemini_base_url: str = Field("", validation_alias=_vendor("GOOGLE_GEMINI_BASE_URL"))
     gemini_api_key: SecretStr | None = Field(None, validation_alias=_vendor("GEMINI_API_KEY"))
     """For Gemini CLI."""
+    gate_checks: Annotated[int, Field(ge=1, le=64)] = 1
+    """Checks that a runner starts side by side for the gate of one workspace."""
 
     @property
     def identity(self) -> IdentitySettings:

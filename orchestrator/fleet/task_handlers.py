@@ -11,6 +11,7 @@ from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.safeguards.chain import Chain
@@ -22,6 +23,10 @@ from codeconvoy.workers.tasks.agent_tasks import AgentTasks
 from codeconvoy.workers.tasks.coding.executor import CodingAgentTasks
 from codeconvoy.workers.tasks.coding.runs import Tools
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.gate.checker import SandboxChecker
+from codeconvoy.workers.tasks.gate.executor import GateTasks
+from codeconvoy.workers.tasks.gate.gate import Gate
+from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.git.git_tasks import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
@@ -39,14 +44,18 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
         return parts.handler(MergeTasks(parts.files, parts.records))
     assert role == RUNNER_ROLE, role
     outputs = CommandOutputs(parts.writer, parts.redact)
+    preparations, snapshots = _preparations(parts), Snapshots(parts.files)
     runner = RunnerTasks(
         parts.files,
         parts.agent_id,
-        _preparations(parts),
+        preparations,
+        snapshots=snapshots,
         outputs=outputs,
         held=HeldProposals(parts.files, parts.records),
     )
-    return parts.handler(runner)
+    checks = RecordedChecks(SandboxChecker(snapshots, preparations), parts.writer, parts.redact)
+    gate = Gate(parts.files, parts.records, checks, parts.gate_checks)
+    return parts.handler(GateTasks(gate, parts.workspaces, runner, parts.agent_id, outputs))
 
 
 def agent_handler(parts: WorkerParts, role: Role, credentials: Credentials, chain: Chain) -> TaskHandler:

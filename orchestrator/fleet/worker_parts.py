@@ -62,6 +62,8 @@ class WorkerParts:
     """The process's own, if it listens to the change feed."""
     identity: IdentitySettings = field(default_factory=IdentitySettings)
     """In whose name git workers commit and sign."""
+    gate_checks: int = 1
+    """Checks that a runner starts side by side for the gate of one workspace."""
 
     @classmethod
     def of(cls, fleet: Fleet, agent_id: str, waiters: ChangeWaiters | None = None) -> Self:
@@ -88,6 +90,7 @@ class WorkerParts:
             unsandboxed=fleet.unsandboxed,
             own_machine=fleet.own_machine,
             sandbox=fleet.sandbox,
+            gate_checks=fleet.gate_checks,
             servers=fleet.servers,
             waiters=waiters or ChangeWaiters(),
         )

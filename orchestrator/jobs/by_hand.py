@@ -5,6 +5,7 @@ snapshot. The fold decides it, and merges it if files have changed meanwhile.
 """
 
 import asyncio
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -14,6 +15,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
+from codeconvoy.orchestrator.jobs.own_rounds import wait_for_answer
 from codeconvoy.orchestrator.jobs.undo import publish
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -21,7 +23,7 @@ from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.voting import awaits_vote
-from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Terms
+from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.projection.projector import WORKSPACES
 from codeconvoy.workers.projection.record_reader import RecordReader
@@ -36,6 +38,8 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 ANSWER_SECONDS = 60.0
 """How long an answer is waited for; it may be merged meanwhile."""
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,10 +73,14 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
     for number in range(fleet.topics.partitions):
         async for name, raw in store.scan(number, prefix):
             known = round_in(raw)
-            if not known.job_id and known.answer is not None and known.answer.kind is AnswerKind.SENT_BACK:
+            if not known.job_id and known.answer is not None and _is_conflict(known.answer):
                 workspace, _, task_id = name.removeprefix(prefix).partition(":")
                 found.append(OpenConflict(workspace, "", task_id, known.number + 1, known.answer.reason))
     return found
+
+
+def _is_conflict(answer: Answer) -> bool:
+    return answer.kind is AnswerKind.SENT_BACK and not answer.check_output
 
 
 async def _with_files(log: RecordReader, conflict: OpenConflict) -> OpenConflict:
@@ -164,7 +172,12 @@ async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRe
     found = None
     async for _, record in log.of_key(log.topics.proposals, conflict.workspace, ProposalRecord):
         payload = record.payload
-        if record.task_id == conflict.task_id and isinstance(payload, Proposed) and payload.merge is None:
+        if (
+            record.task_id == conflict.task_id
+            and isinstance(payload, Proposed)
+            and payload.merge is None
+            and payload.dequeues == NOT_QUEUED
+        ):
             found = record
     return found
 
@@ -234,7 +247,12 @@ def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapp
         edits=merged_edits(opened.proposed, opened.sides.now, merged, known),
         carried=(),
         reads=(),
-        terms=Terms(strategies=(Strategy.THREE_WAY,), goal=opened.proposed.terms.goal, hold=needs_review),
+        terms=Terms(
+            strategies=(Strategy.THREE_WAY,),
+            goal=opened.proposed.terms.goal,
+            is_gated=opened.proposed.terms.is_gated,
+            hold=needs_review,
+        ),
         approval=None,
         merge=None,
         role=PERSON,
@@ -251,16 +269,25 @@ async def propose(fleet: Fleet, parts: WorkerParts, conflict: OpenConflict, prop
     record = parts.writer.of_round(
         conflict.workspace, conflict.job_id, conflict.task_id, conflict.round, proposed
     )
+    await parts.writer.append(record)
     if conflict.job_id:
-        await parts.writer.append(record)
         # The workspace forgets the rounds of a job that has ended. Its job does not.
         answer = await wait_for(partial(_answer_to_job, fleet, conflict), ANSWER_SECONDS)
+        while answer is None and await _is_queued(fleet, conflict):  # the job's deadline ends this wait
+            logger.warning("waiting for the gate of workspace %s to check the change", conflict.workspace)
+            answer = await wait_for(partial(_answer_to_job, fleet, conflict), ANSWER_SECONDS)
     else:
-        answer = await parts.writer.answer(record, ANSWER_SECONDS)
+        answer = await wait_for_answer(
+            fleet, conflict.workspace, conflict.task_id, conflict.round, ANSWER_SECONDS
+        )
     if answer is None:
         reason = f"no answer to task {conflict.task_id} after {ANSWER_SECONDS:.0f} s"
         raise Unavailable("detector", reason, "Your proposal is on the log: see `convoy log FILE`")
     return answer
+
+
+async def _is_queued(fleet: Fleet, conflict: OpenConflict) -> bool:
+    return (await fleet.workspaces().round(conflict.workspace, conflict.task_id)).queued != NOT_QUEUED
 
 
 async def publish_commit(fleet: Fleet, conflict: OpenConflict, answer: Answer) -> str:

@@ -8,6 +8,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.jobs.by_hand import ANSWER_SECONDS
+from codeconvoy.orchestrator.jobs.own_rounds import has_gate, wait_for_answer
 from codeconvoy.orchestrator.jobs.submit import user_name
 from codeconvoy.orchestrator.jobs.undo import publish
 from codeconvoy.schemas import ids
@@ -114,7 +115,9 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         draft,
         reads=(),
         earlier=(),
-        terms=Terms(strategies=(Strategy.THREE_WAY,), goal=task.goal),
+        terms=Terms(
+            strategies=(Strategy.THREE_WAY,), goal=task.goal, is_gated=await has_gate(fleet, task.workspace)
+        ),
         result=Worked(),
         agent_id=user,
         role=PERSON,
@@ -123,7 +126,11 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     )
     # Its job may have ended, so it belongs to none.
     task_id = rescue_id(task)
-    answer = await writer.answer(writer.ownerless(task.workspace, task_id, proposed), ANSWER_SECONDS)
+    known = await fleet.workspaces().round(task.workspace, task_id)
+    # A draft that has failed the check may pass on a later head.
+    round_ = max(1, known.number + bool(known.answer and known.answer.check_output))
+    await writer.append(writer.of_round(task.workspace, "", task_id, round_, proposed))
+    answer = await wait_for_answer(fleet, task.workspace, task_id, round_, ANSWER_SECONDS)
     if answer is None:
         reason = f"no answer after {ANSWER_SECONDS:.0f} s"
         raise Unavailable("detector", reason, "The proposal is on the log: see `convoy log FILE`")

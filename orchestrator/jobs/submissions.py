@@ -113,6 +113,7 @@ class Submissions(FoldConsumer[int]):
                 submission=submission,
                 chooses_workspace=not spec.workspace,
                 has_preflight=spec.preflight,
+                may_use_gate=True,
             ),
         )
         try:

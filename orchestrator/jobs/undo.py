@@ -6,20 +6,21 @@ from difflib import get_close_matches
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.jobs.submit import user_name, write
+from codeconvoy.orchestrator.jobs.own_rounds import has_gate, send_task, wait_for_answer
+from codeconvoy.orchestrator.jobs.submit import user_name
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_spec import TASK_SECONDS
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import PublishWork, RevertWork, Task, Work
+from codeconvoy.schemas.tasks import CheckWork, PublishWork, RevertWork, Task, Work
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.workers.bus.protocol import Outgoing
-from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 ANSWER_SECONDS = 120.0
 NOT_PUBLISHED = "not published"
@@ -58,6 +59,9 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
     task_id, answer = await _answer(fleet, workspace, work, job.change)
     if (refusal := answer.refusal) is not None:
         raise BadInput("job", f"its changes stay: {refusal.reason}", refusal.remedy)
+    if output := last_lines(answer.check_output, MAX_QUOTE_CHARS):
+        reason = f"its changes stay, because the check fails without them:\n{output}"
+        raise BadInput("job", reason, "Undo the later jobs first, or use `git revert` on the branch")
     if answer.kind is not AnswerKind.LANDED:
         raise BadInput("job", f"its changes stay: {answer.reason}", "Undo single files: --file PATH")
     made = await _proposed(log, workspace, task_id, begin)
@@ -99,16 +103,33 @@ async def publish(fleet: Fleet, workspace: str, change: int) -> str:
         Unavailable: no git worker has answered in time.
     """
     _, published = await _answer(fleet, workspace, PublishWork(), change)
+    if published.kind is AnswerKind.LANDED and await _check_head(fleet, workspace):
+        _, published = await _answer(fleet, workspace, PublishWork(), change)
     if published.kind is not AnswerKind.LANDED:
         whole = published.refusal  # the answer's own reason may be cut
         reason = f"{whole.field}: {whole.reason}. {whole.remedy}" if whole else published.reason
         return f"{NOT_PUBLISHED}: {reason}"
     view = await fleet.workspaces().view(workspace)
+    if view is not None and view.base.gate is not None and view.published and view.published.change < change:
+        output = last_lines(view.gate.red_output, MAX_QUOTE_CHARS)
+        return f"{NOT_PUBLISHED}: the latest changes have not passed the check\n{output}".strip()
     return f"published on {view.base.branch}" if view else ""
 
 
-async def _answer(fleet: Fleet, workspace: str, work: Work, after: int) -> tuple[str, Answer]:
-    """Have the git worker do something, and wait for the answer. Gives the task's id, too."""
+async def _check_head(fleet: Fleet, workspace: str) -> bool:
+    """Have the head checked if a gate keeps it from the branch. Return whether that was needed."""
+    view = await fleet.workspaces().view(workspace)
+    if view is None or view.base.gate is None or view.gate.green in (None, view.changes):
+        return False
+    work = CheckWork(command=view.base.check, prepare=view.base.gate.prepare)
+    await _answer(fleet, workspace, work, view.changes, 2 * view.base.gate.seconds)
+    return True
+
+
+async def _answer(
+    fleet: Fleet, workspace: str, work: Work, after: int, seconds: int = 0
+) -> tuple[str, Answer]:
+    """Send a task, and return its id and its answer. `seconds` is the deadline of one that takes long."""
     task_id = ids.derived("by-hand", workspace, type(work).__name__, uuid.uuid4().hex)
     task = Task(
         task_id=task_id,
@@ -119,16 +140,14 @@ async def _answer(fleet: Fleet, workspace: str, work: Work, after: int) -> tuple
         round=1,
         goal="",
         after=after,
-        terms=Terms(strategies=(Strategy.THREE_WAY,)),
+        terms=Terms(strategies=(Strategy.THREE_WAY,), is_gated=await has_gate(fleet, workspace)),
+        deadline_seconds=seconds or TASK_SECONDS,
         work=work,
     )
-    await write(fleet, [Outgoing(fleet.topics.tasks(task.role), lane_of(task), fleet.codec.encode(task))])
-
-    async def look() -> Answer | None:
-        return (await fleet.workspaces().round(workspace, task_id)).answer
-
-    answer = await wait_for(look, ANSWER_SECONDS)
+    await send_task(fleet, task)
+    wait = ANSWER_SECONDS + seconds
+    answer = await wait_for_answer(fleet, workspace, task_id, 1, wait)
     if answer is None:
-        reason = f"it has not answered within {ANSWER_SECONDS:.0f} s"
-        raise Unavailable("git worker", reason, "Is `convoy worker git` running? The task stays on its queue")
+        remedy = f"Is `convoy worker {task.role}` running? The task stays on its queue"
+        raise Unavailable(f"{task.role} worker", f"it has not answered within {wait:.0f} s", remedy)
     return task_id, answer

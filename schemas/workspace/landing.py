@@ -24,7 +24,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Tried
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
-from codeconvoy.schemas.gate_records import CheckFailed, GateRecord
+from codeconvoy.schemas.gate_records import Basis, CheckFailed, GateRecord
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import (
@@ -304,11 +304,17 @@ def _accept(
     """Land a proposal that fits the head, hold it for review, or queue it for the gate.
 
     Raises:
-        BadInput: the name of a new file is taken.
+        BadInput: the name of a new file is taken, or a merge that needs a check would land without one.
     """
     if must_hold(workspace, proposed):
         return _hold(workspace, record, known, offset)
     is_gated = proposed.terms.is_gated and _has_gate(workspace) and not proposed.commit
+    if proposed.needs_check and (
+        not is_gated or (proposed.stamp and proposed.stamp.basis is Basis.UNCHECKED)
+    ):
+        raise BadInput(
+            "merge", "it is only safe after a check, and none can judge it", "Resolve the conflict"
+        )
     if not is_gated or proposed.stamp is not None or not (changed := _changed(workspace, proposed)):
         return _land(workspace, record, known, proposed, offset)
     _update_names(Draft(workspace.names), changed, is_in_git=False)

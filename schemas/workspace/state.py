@@ -136,6 +136,10 @@ class GateState(_State, frozen=True, kw_only=True):
     flaky: int = 0
     """The number of trees that have passed after failing."""
 
+    def is_green_at(self, change: int) -> bool:
+        """Whether this change is `green`, and its snapshot has not failed the check since."""
+        return self.green == change and self.red != change
+
 
 NEW_GATE = GateState()
 NO_FILE = File(entry=None, change=0)

@@ -9,9 +9,10 @@ import msgspec
 
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.events import Entry, Mode, Strategy
+from codeconvoy.schemas.events import Consistency, Entry, Mode, Strategy
+from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import Carried, Edit, ProposalRecord, Proposed, Terms
+from codeconvoy.schemas.proposals import Carried, Edit, ProposalPayload, ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import MergeWork, Task, Work
 from codeconvoy.schemas.workspace.landing import Verdict
@@ -51,27 +52,29 @@ def a_task(work: Work, **fields: object) -> Task:
 class TaskWorld:
     """The files of a workspace, people and agents who propose, and a worker that merges."""
 
-    def __init__(self, files: Mapping[str, bytes], merger: Agent | None = None) -> None:
+    def __init__(
+        self, files: Mapping[str, bytes], merger: Agent | None = None, gate: GateSettings | None = None
+    ) -> None:
         self.log = MemoryWorkspaces()
         base = ProposalLog(files).records[0]
-        self.log.add(base)
+        self.log.add(msgspec.structs.replace(base, payload=msgspec.structs.replace(base.payload, gate=gate)))
         carried = tuple(Carried(path=path, content=text) for path, text in files.items())
         self.log.add(self.record(Proposed(snapshot=0, carried=carried, result=Worked()), "import"))
         self.merges: list[Task] = []
         self.log.on_conflict = self._conflict
         self.files = FileReader(self.log, Path("unused"))
+        encode = msgspec.json.encode
+        self.writer = ProposalWriter(self.log, self.log, encode, PROPOSALS, RESULTS, JOBS, "r/1", lambda: 0)
         self.merger = MergeTasks(self.files, self.log, merger)
 
-    def record(self, payload: Proposed, task: str, round_: int = 1) -> ProposalRecord:
+    def record(self, payload: ProposalPayload, task: str, round_: int = 1) -> ProposalRecord:
         return ProposalRecord(
             workspace=NAME, job_id="j", task_id=task, round=round_, source="s", timestamp=0, payload=payload
         )
 
     def handler(self, executor: Executor) -> TaskHandler:
         """A worker's handler."""
-        encode = msgspec.json.encode
-        writer = ProposalWriter(self.log, self.log, encode, PROPOSALS, RESULTS, JOBS, "r/1", lambda: 0)
-        return TaskHandler(executor, cast(Codec, JsonCodec()), self.log, self.log, writer)
+        return TaskHandler(executor, cast(Codec, JsonCodec()), self.log, self.log, self.writer)
 
     async def handle(self, executor: Executor, task: Task) -> Sequence[Outgoing]:
         """Handle a task, and write what comes of it, as the pool engine does."""
@@ -91,6 +94,9 @@ class TaskWorld:
         snapshot: int | None = None,
         modes: Mapping[str, Mode] | None = None,
         strategies: tuple[Strategy, ...] = (Strategy.THREE_WAY,),
+        *,
+        consistency: Consistency = Consistency.EVENTUAL,
+        is_gated: bool = False,
         **fields: object,
     ) -> Verdict:
         """Propose new contents, made on a snapshot (by default the newest)."""
@@ -99,7 +105,7 @@ class TaskWorld:
         made = Proposed(
             snapshot=at,
             edits=edits,
-            terms=Terms(strategies=strategies),
+            terms=Terms(strategies=strategies, consistency=consistency, is_gated=is_gated),
             result=Worked(),
             role="r",
             **fields,  # type: ignore[arg-type]
@@ -114,9 +120,8 @@ class TaskWorld:
 
     def _conflict(self, record: ProposalRecord, verdict: Verdict) -> None:
         """Send a task to merge, as the detector does."""
-        conflict, payload = verdict.conflict, record.payload
+        conflict = verdict.conflict
         assert conflict is not None
-        terms = payload.terms if isinstance(payload, Proposed) else Terms()
         work = MergeWork(
             proposal=conflict.proposal, merge=conflict.merge, files=conflict.files, tried=conflict.tried
         )
@@ -127,7 +132,7 @@ class TaskWorld:
                 round=record.round,
                 role="merge",
                 path=conflict.files[0],
-                terms=terms,
+                terms=conflict.terms,
             )
         )
 

@@ -1,7 +1,7 @@
 """Writes proposals and results, and waits for the answers."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -78,6 +78,10 @@ class ProposalWriter:
     async def append(self, record: ProposalRecord) -> None:
         """Write a record. When this returns it is on the log."""
         await self._write(self.outgoing(record))
+
+    async def append_all(self, records: Sequence[ProposalRecord]) -> None:
+        """Write records in their order. If this fails, some of them may be on the log."""
+        await self.producer.write(self.tracing.stamped([self.outgoing(record) for record in records]))
 
     async def store(self, record: ProposalRecord) -> None:
         """Write a record to the log of results. When this returns it is there."""

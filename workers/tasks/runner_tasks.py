@@ -52,6 +52,7 @@ class RunnerTasks(Executor):
         *,
         outputs: CommandOutputs | None = None,
         held: HeldProposals | None = None,
+        snapshots: Snapshots | None = None,
     ) -> None:
         """Begin in a running event loop.
 
@@ -61,11 +62,12 @@ class RunnerTasks(Executor):
             preparations: runs `prepare`, and holds the worker's settings for sandboxes.
             outputs: stores the whole output of the commands.
             held: reads the proposals whose added tests are run.
+            snapshots: reads trees, and keeps their contents; by default, one of its own.
         """
         self._files, self._agent_id, self._outputs = files, agent_id, outputs
         self._preparations = preparations
         self._held = held
-        self._snapshots = Snapshots(files)
+        self._snapshots = snapshots or Snapshots(files)
         places = (Path(tempfile.gettempdir()),)
         self._cleaning = asyncio.create_task(asyncio.to_thread(remove_left_over, places))
 

@@ -6,7 +6,8 @@
     4. What cost a model's tokens or minutes of computing is stored on `results`: it is paid for once.
     5. The record for `proposals` goes to the pool engine, which writes it and then commits the task's offset.
 
-A task that can't be done is answered as well: by `Void`, or `Unmerged` for a merge.
+A task that can't be done is answered as well: by `Void`, or `Unmerged` for a merge. The gate's tasks
+skip all of this: they store nothing, and never end the round of the author for whom they were sent.
 """
 
 import asyncio
@@ -35,6 +36,7 @@ from codeconvoy.schemas.errors import (
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import (
+    NOT_QUEUED,
     MergeTry,
     ProposalPayload,
     ProposalRecord,
@@ -50,7 +52,7 @@ from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.engine.handler import AWAY, Handler
 from codeconvoy.workers.projection.protocol import Records, Workspaces
 from codeconvoy.workers.redact import BY_SHAPE, Redact
-from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end, run_while
 
@@ -68,6 +70,9 @@ WRITE_SECONDS = 4.0
 STORE_SECONDS = (0.5, 2.0)
 """First and longest pause before a result is stored again that the broker did not take. A task that is
 cancelled after an outage, as its partition has moved, still tries it once more."""
+MAX_QUEUED = 32
+"""A job's proposals in the gate's queue, from which on its agents begin no new task: in a longer queue, more
+of them conflict and are done again."""
 _EXHAUSTED = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN)
 """What a machine can run out of for a while: disk, files, memory, processes."""
 
@@ -128,6 +133,8 @@ class TaskHandler(Handler):
             task = self._codec.decode(record.value, Task)
         except Undecodable:
             return ()
+        if kind_of(task.work).failure is None:
+            return ()
         return (self._writer.outgoing(self._record(task, failure(task, reason))),)
 
     @override
@@ -135,6 +142,9 @@ class TaskHandler(Handler):
         task = self._codec.decode(record.value, Task)
         self._tracing.describe(task)
         try:
+            if kind_of(task.work).is_shared:
+                await self._execute_shared(task)
+                return ()
             return await self._handle(record, task)
         except AWAY as away:
             await self._report_delay(task, self._redact(str(away)))
@@ -146,7 +156,7 @@ class TaskHandler(Handler):
         made = await self._stored(task)
         if made is None and not task.is_last_call:
             await self._see_earlier(record.key)
-            made = await self._execute(task)
+            made = await self._execute(task) if await self._wait_for_room(task) else None
         if made is None:
             return ()
         await self._workspaces.cache_contents(made)
@@ -159,6 +169,34 @@ class TaskHandler(Handler):
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._remember(record.key, task)
         return (self._writer.outgoing(made),)
+
+    async def _execute_shared(self, task: Task) -> None:
+        """Do work that serves a whole workspace.
+
+        Raises:
+            Unavailable: it has failed, which is no fault of the task's round.
+        """
+        try:
+            await self._executor.execute(task)
+        except (AgentError, BadInput, OSError) as error:
+            raise Unavailable(task.role, str(error), "It is retried") from error
+
+    async def _wait_for_room(self, task: Task) -> bool:
+        """Hold back a new task while its job fills the gate's queue. Return whether it is still awaited.
+
+        The job can't do this: it dispatches its tasks long before an agent is free for them.
+        """
+        if not (task.terms.is_gated and task.round == 1 and kind_of(task.work).is_authored):
+            return True
+
+        async def look() -> bool | None:
+            if not await is_awaited(self._workspaces, task):
+                return False
+            view = await self._workspaces.view(task.workspace)
+            queued = sum(entry.job_id == task.job_id for entry in view.gate.queue) if view else 0
+            return True if queued < MAX_QUEUED else None
+
+        return await wait_for(look, task.deadline_seconds / 2) is not False
 
     async def _report_delay(self, task: Task, reason: str) -> None:
         """Report to the task's job why it has to wait, once for each cause. Its user sees no worker's log."""
@@ -189,9 +227,13 @@ class TaskHandler(Handler):
             self._last.popitem(last=False)
 
     async def _decided(self, task: Task, seconds: float) -> None:
-        """Wait until a task's proposal was answered, or is being merged by another try."""
+        """Wait until a task's proposal was answered or queued, or is being merged by another try."""
 
         async def look() -> bool | None:
+            if task.terms.is_gated:
+                known = await self._workspaces.round(task.workspace, task.task_id)
+                if known.queued != NOT_QUEUED:
+                    return True
             return None if await is_awaited(self._workspaces, task) else True
 
         await self._writer.wait_for_round(task.workspace, task.task_id, look, seconds)

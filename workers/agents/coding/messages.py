@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 
@@ -10,6 +10,7 @@ NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"
 MAX_LISTED = 50
 """Files that a message names."""
+MAX_FILES_OF_CHANGE = 10
 MAX_OUTPUT_CHARS = 8_000
 """Of what a check has printed."""
 NUDGE = "You have been silent for a while. Go on with the task, or say what keeps you from it."
@@ -106,6 +107,22 @@ def moved_message(changes: Mapping[str, str]) -> str:
     return (
         "Others have changed files that you have read. Your copy has been brought up to date; read them "
         "again before you go on, and make sure that your work fits them:\n" + "\n".join(lines)
+    )
+
+
+def landed_message(changes: Sequence[tuple[str, Sequence[str]]]) -> str:
+    """List the changes that have landed since the agent's last turn, by title and files."""
+    lines = [
+        f"- {title} ({first_names(paths, MAX_FILES_OF_CHANGE)})" for title, paths in changes[-MAX_LISTED:]
+    ]
+    return "\n".join(("These changes have landed since you last worked on it:", *lines)) if lines else ""
+
+
+def red_head_message(command: str, output: str) -> str:
+    """Report a check that fails without the agent's edits."""
+    return (
+        f"The project's check has failed without your edits: {command}\n"
+        f"Mend only the failures that belong to your task, and add no new one.\n\n{output}"
     )
 
 

@@ -90,6 +90,7 @@ class EditRound:
         """The message about the last fault that was found in the edits."""
         self._earlier_message = ""
         """The commit message of the continued draft."""
+        self._knows_red_head = False
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
@@ -107,6 +108,7 @@ class EditRound:
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task))))
         else:
             message = await self._resume(draft)
+        message = "\n\n".join(filter(None, (message, await self._red_head_news())))
         judge = partial(self._judge, self.checkout.snapshot)
         made: Collected = await self.run.complete(description, judge, message, self._follow_workspace)
         # If this failed, the agent's finished work would be done and paid for again.
@@ -139,9 +141,33 @@ class EditRound:
     async def _follow_workspace(self, made: Collected) -> str:
         """Update the running agent's checkout. Return a message if files that it knows have changed."""
         try:
-            return "" if self.task.on_move is OnMove.IGNORE else await self._move(made)
+            return (
+                ""
+                if self.task.on_move is OnMove.IGNORE
+                else await self._move(made) or await self._red_head_news()
+            )
         except Unavailable:  # the next call finds the same changes
             return ""
+
+    async def _red_head_news(self) -> str:
+        """Return a message, once, if the gate has found the workspace red."""
+        if self._knows_red_head or not self.task.terms.is_gated:
+            return ""
+        view = await self.tools.workspaces.view(self.task.workspace)
+        if view is None or view.gate.red is None:
+            return ""
+        self._knows_red_head = True
+        return messages.red_head_message(view.base.check, view.gate.red_output)
+
+    async def _landed_since(self, snapshot: int) -> str:
+        """List all changes since a snapshot: a file that the agent never read may break the check."""
+        changes = await self.tools.workspaces.changes(self.task.workspace, snapshot, self.checkout.snapshot)
+        return messages.landed_message(
+            [
+                ((one.summary or one.role)[:MAX_QUOTE_CHARS], [file.path for file in one.files])
+                for one in changes
+            ]
+        )
 
     async def _move(self, made: Collected) -> str:
         workspace, snapshot = self.task.workspace, self.checkout.snapshot
@@ -167,6 +193,8 @@ class EditRound:
         knows_feedback = is_own and stored.proposal.round == self.task.round and session is not None
         if messages.last_feedback(self.task) and not knows_feedback:
             message = messages.again_message(self.task, self.run.conflicts, changed)
+            if self.task.terms.is_gated and isinstance(draft, Proposed):
+                message = f"{message}\n\n{await self._landed_since(draft.snapshot)}".strip()
         else:
             message = messages.interrupted_message(self.run.conflicts, changed)
         self._objection = stored.objection

@@ -1,0 +1,1 @@
+"""The gate: checks queued proposals together, and lands those that pass. Begin with `gate`."""

@@ -1,0 +1,92 @@
+"""Runs a workspace's check on a prefix of a stack, in a sandbox."""
+
+import asyncio
+from dataclasses import dataclass
+from typing import Protocol
+
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.tasks.diagnosis import diagnose_check
+from codeconvoy.workers.tasks.gate.search import CheckRun
+from codeconvoy.workers.tasks.gate.stack import Stack
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+
+
+@dataclass(frozen=True, slots=True)
+class CheckRequest:
+    """One run that the gate needs."""
+
+    stack: Stack
+    prefix: int
+    seconds: float
+    """The time limit."""
+    tests: tuple[str, ...] = ()
+    """The tests to run with `recheck`; empty: the whole check."""
+    log: CommandLog | None = None
+    """Receives the whole output."""
+
+
+class Checker(Protocol):
+    """Runs checks for the gate."""
+
+    async def run(self, request: CheckRequest) -> CheckRun:
+        """Run the check once. Cancelling this stops it.
+
+        Raises:
+            Unavailable: this worker can't run any check now.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class SandboxChecker(Checker):
+    """Runs each check on a fresh copy of its tree."""
+
+    snapshots: Snapshots
+    preparations: Preparations
+
+    @override
+    async def run(self, request: CheckRequest) -> CheckRun:
+        head = request.stack.head
+        command, settings = head.base.check, head.base.gate
+        assert settings is not None, "only a workspace with a gate has a stack"
+        below = await self.snapshots.read(head.name, head.changes)
+        tree = await asyncio.to_thread(_with_prefix, below, request.stack, request.prefix)
+        commands = SnapshotCommands(self.preparations, settings.directory, request.log or CommandLog())
+        try:
+            ended = await commands.run(command, tree, request.seconds, prepare=settings.prepare, tests=False)
+        except AgentError as error:
+            if error.retryable:
+                raise
+            return CheckRun(CheckOutcome.NOT_STARTED, f"prepare failed: {error.reason}", exit_code=-1)
+        output = output_of(ended) or f"exit status {ended.exit_code}, without output"
+        if ended.sandbox == "none":
+            raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
+        return CheckRun(_outcome(command, ended, output), output, exit_code=ended.exit_code)
+
+
+def _with_prefix(tree: SnapshotTree, stack: Stack, prefix: int) -> SnapshotTree:
+    def content(blob: str) -> bytes:
+        return stack.blobs[blob] if blob in stack.blobs else tree.contents.read(blob)
+
+    edits = (
+        FileChange(path, tree.files.get(path), after, content(after.blob) if after else None)
+        for path, after in stack.edited(prefix).items()
+    )
+    return with_edits(tree, edits)
+
+
+def _outcome(command: str, ended: CommandOutcome, output: str) -> CheckOutcome:
+    if ended.timed_out:
+        return CheckOutcome.TIMED_OUT
+    if ended.exit_code == 0:
+        return CheckOutcome.PASSED
+    has_started = ended.tests_passed or diagnose_check(command, ended.exit_code, output).has_started
+    return CheckOutcome.FAILED if has_started else CheckOutcome.NOT_STARTED

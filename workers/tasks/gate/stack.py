@@ -1,0 +1,161 @@
+"""A workspace as it would be after some queued proposals have landed.
+
+The proposals are folded by the workspace's own fold. So a stack obeys the same rules for names, sizes and
+consistency as the batch that lands later.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.gate_records import Basis, Stamp
+from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
+from codeconvoy.schemas.workspace.landing import Changed, Needs, fold, needs
+from codeconvoy.schemas.workspace.state import QueueEntry, Round, Workspace
+from codeconvoy.workers.projection.contents import contents_of
+from codeconvoy.workers.projection.projector import change_of
+from codeconvoy.workers.projection.protocol import Change, SeenFile, Snapshot, Workspaces, WorkspaceView
+
+
+class Stacked(NamedTuple):
+    """A queued proposal, in a form that fits its place in a stack."""
+
+    entry: QueueEntry
+    record: ProposalRecord
+    """The queued record."""
+    proposed: Proposed
+    merged: tuple[str, ...] = ()
+    """The files in which it was merged to fit."""
+    changed: tuple[Changed, ...] = ()
+
+    def dequeued(self, stamp: Stamp | None) -> ProposalRecord:
+        """Return the record that takes the proposal out of the queue."""
+        proposed = msgspec.structs.replace(self.proposed, dequeues=self.entry.proposal, stamp=stamp)
+        return msgspec.structs.replace(self.record, payload=proposed)
+
+
+@dataclass(frozen=True, slots=True)
+class Stack(Workspaces):
+    """Proposals on top of a head. It reads like the projection, so merges work on it unchanged.
+
+    If the real head moves, reads may mix both heads. That does no harm: the stack can't land any more.
+    """
+
+    below: Workspaces
+    head: WorkspaceView
+    state: Workspace
+    """The parts of the workspace that the stacked proposals have looked at, as these have left them."""
+    items: tuple[Stacked, ...] = ()
+    landed: tuple[Change, ...] = ()
+    blobs: Mapping[str, bytes] = field(default_factory=dict)
+    """The contents that the stacked proposals bring, by blob id."""
+
+    @classmethod
+    def on(cls, below: Workspaces, head: WorkspaceView) -> "Stack":
+        """Return the empty stack on a head."""
+        return cls(below, head, Workspace(name=head.name, base=head.base, changes=head.changes))
+
+    async def push(self, item: Stacked) -> "Stack | None":
+        """Return the stack with one more proposal; None if the fold would not land it there."""
+        record = item.dequeued(Stamp(head=self.state.changes, batch="", position=1, size=1))
+        state, verdict = fold(await self.load(self.state, needs(record)), record, IN_GIT)
+        if verdict.is_repeat or verdict.answer is None or verdict.answer.kind is not AnswerKind.LANDED:
+            return None
+        change = change_of(record, verdict, IN_GIT)
+        return replace(
+            self,
+            state=state,
+            items=(*self.items, item._replace(changed=verdict.changed)),
+            landed=(*self.landed, change) if change else self.landed,
+            blobs={**self.blobs, **dict(contents_of(record))},
+        )
+
+    def edited(self, prefix: int) -> Mapping[str, Entry | None]:
+        """Return the files that the first proposals change, as they leave them."""
+        return {path: after for item in self.items[:prefix] for path, _, after in item.changed}
+
+    def batch(self, size: int, basis: Basis) -> list[ProposalRecord]:
+        """Return the records that land the first proposals."""
+        head, items = self.head.changes, self.items[:size]
+        batch = ids.sha256(
+            msgspec.json.encode((head, [(item.entry.proposal, item.changed) for item in items]))
+        )
+        return [
+            item.dequeued(
+                Stamp(head=head, batch=batch, position=n, size=size, basis=basis, merged=item.merged)
+            )
+            for n, item in enumerate(items, 1)
+        ]
+
+    @override
+    async def entries(self, workspace: str, paths: Sequence[str]) -> Snapshot:
+        state = await self.load(self.state, Needs(files=frozenset(paths)))
+        files = ((path, state.file(path)) for path in paths)
+        seen = {path: SeenFile(path, file.entry, file.change, file.offset) for path, file in files}
+        return Snapshot(state.changes, seen)
+
+    @override
+    async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
+        listed = await self.entries(workspace, paths)
+        found = await self.contents(workspace, list(listed.files.values()))
+        return Snapshot(listed.number, {file.path: file for file in found})
+
+    @override
+    async def contents(self, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
+        own = [self.blobs.get(file.entry.blob) if file.entry else None for file in files]
+        others = [file for file, content in zip(files, own, strict=True) if content is None]
+        found = iter(await self.below.contents(workspace, others))
+        return [
+            next(found) if content is None else replace(file, content=content)
+            for file, content in zip(files, own, strict=True)
+        ]
+
+    @override
+    async def changes(self, workspace: str, since: int = 0, until: int | None = None) -> Sequence[Change]:
+        last = self.state.changes if until is None else until
+        earlier = await self.below.changes(workspace, since, min(last, self.head.changes))
+        return [*earlier, *(change for change in self.landed if since < change.number <= last)]
+
+    @override
+    async def view(self, workspace: str) -> WorkspaceView:
+        return replace(self.head, changes=self.state.changes)
+
+    # No merge needs the following to include the stacked proposals.
+
+    @override
+    async def versions(self, workspace: str, path: str) -> Sequence[SeenFile]:
+        return await self.below.versions(workspace, path)
+
+    @override
+    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+        return await self.below.load(workspace, needs)
+
+    @override
+    async def names(self) -> Sequence[str]:
+        return await self.below.names()
+
+    @override
+    async def catch_up(self, workspace: str) -> None:
+        await self.below.catch_up(workspace)
+
+    @override
+    async def is_forgotten(self, workspace: str) -> bool:
+        return await self.below.is_forgotten(workspace)
+
+    @override
+    async def cache_contents(self, record: ProposalRecord) -> None:
+        await self.below.cache_contents(record)
+
+    @override
+    async def round(self, workspace: str, task_id: str) -> Round:
+        return await self.below.round(workspace, task_id)
+
+    @override
+    async def has_ended(self, workspace: str, job_id: str) -> bool:
+        return await self.below.has_ended(workspace, job_id)

@@ -5,6 +5,7 @@
     projection  the fields in Redis, byte for byte
     contents    the bytes of every file
     commits     those on the workspace's branch
+    gates       whether only checked snapshots were green and published
     jobs        whether they have ended as they say, and no task has started before its needs
 
 Nothing that another process has concluded is believed. In memory are one partition of the projection and
@@ -22,6 +23,7 @@ from typing import Any
 import msgspec
 
 from codeconvoy.orchestrator.audit.commits import audit_commits
+from codeconvoy.orchestrator.audit.gate import AuditedDetector
 from codeconvoy.orchestrator.audit.needs import Landings
 from codeconvoy.orchestrator.audit.refold import Refold
 from codeconvoy.orchestrator.audit.report import Check, Report
@@ -35,7 +37,6 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.dead_letter import SKIP, all_letters, skipped_points
 from codeconvoy.workers.bus.protocol import Bus, Outgoing, Reader, Record, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.projection import job_fields as job_states
 from codeconvoy.workers.projection.fields import change_field, change_in
@@ -155,7 +156,7 @@ class _Audit:
 
     async def _proposals(self, number: int, due: int, known: int) -> None:
         """Fold a partition as the detector does, then as the projector does."""
-        detector = Detector(self.sources.codec, self.topics)
+        detector = AuditedDetector(self.sources.codec, self.topics, self.report)
         refold = Refold(self.log, detector, number, MemoryStore(), partial(self._expect, due))
         await refold.up_to(known)
         fields = await self._projection(WorkspaceProjector(self.sources.codec, self.topics), number)

@@ -23,6 +23,8 @@ class Check(StrEnum):
     """The projection in Redis is, byte for byte, what the logs fold to."""
     JOB = "job"
     """A job that has ended has no open task, and is closed."""
+    GATE = "gate"
+    """Batches land as they were checked, and a branch that was green moves only to green snapshots."""
 
 
 @dataclass(frozen=True, slots=True)

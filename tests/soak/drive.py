@@ -14,10 +14,9 @@ from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.soak.ground import Ground
-from tests.soak.load import AWAY, PATHS, Load, find_damage, lines_of
+from tests.soak.load import AWAY, PATHS, GatedLoad, Load, find_damage
 from tests.soak.report import Report
 from tests.soak.schedule import PROCESSES, ROLES, Fault, in_strikes
-from tests.support.git_repos import tree_of
 
 FAULTS_A_WORKSPACE = 10
 """Then all jobs are to end, everything is audited, and a new workspace begins."""
@@ -56,8 +55,9 @@ class Drive:
                 number += 1
                 repo = directory / f"workspace{number}"
                 load = Load.begin(self._fleet, self._report.seed, repo, self._report.jobs)
-                await self._strike_all(load, islice(faults, FAULTS_A_WORKSPACE), seconds)
-                await self._check(load)
+                gated = GatedLoad.begin(self._fleet, self._report.seed, directory / f"gated{number}", 0)
+                await self._strike_all(load, gated, islice(faults, FAULTS_A_WORKSPACE), seconds)
+                await self._check(load, gated)
         except Standstill as standstill:
             self._violated(str(standstill))
         self._report.seconds = round(self._seconds, 1)
@@ -68,11 +68,14 @@ class Drive:
 
     # Faults -----------------------------------------------------------------------------------------
 
-    async def _strike_all(self, load: Load, faults: Iterator[Fault], seconds: float) -> None:
-        """Strike the workspace of a load with these faults, while it is worked on and read."""
-        beside = [asyncio.create_task(load.keep_busy()), asyncio.create_task(self._read(load))]
+    async def _strike_all(self, load: Load, gated: Load, faults: Iterator[Fault], seconds: float) -> None:
+        """Strike the workspaces of both loads with these faults, while they are worked on and read."""
+        beside = [
+            asyncio.create_task(work) for work in (load.keep_busy(), gated.keep_busy(), self._read(load))
+        ]
         try:
             await self._wait_landed(load, 0, beside)
+            await self._kill_runner_in_batch(gated)
             for together in in_strikes(faults):
                 if self._seconds > seconds:
                     return
@@ -91,6 +94,19 @@ class Drive:
             for task in beside:
                 task.cancel()
             await asyncio.wait(beside)
+
+    async def _kill_runner_in_batch(self, gated: Load) -> None:
+        """Kill the runner while it checks several proposals. A drawn fault would seldom hit that moment."""
+
+        async def is_in_batch() -> bool | None:
+            view = await self._workspaces.view(gated.repo.name)
+            return (view is not None and any(len(run.tasks) > 1 for run in view.gate.running)) or None
+
+        await self._until(is_in_batch, "the gate checks a batch")
+        await asyncio.to_thread(self._ground.fleet["runner"].kill)
+        await asyncio.to_thread(self._ground.launch, "runner")
+        self._report.last_fault = "runner killed in the middle of a batch"
+        self._say(self._report.last_fault)
 
     async def _changes(self, load: Load) -> int:
         """The number of changes in the workspace by now."""
@@ -158,23 +174,13 @@ class Drive:
                 self._report.snapshots += 1
             await asyncio.sleep(SNAPSHOT_SECONDS)
 
-    async def _check(self, load: Load) -> None:
+    async def _check(self, load: Load, gated: Load) -> None:
         """Wait until all jobs have ended, then compare the branch with what they should have come to, and
         everything else by an audit.
         """
         began = time.monotonic()
-        jobs = await self._wait_ended(load)
+        jobs = [*await self._check_branch(load), *await self._check_branch(gated)]
         ended = time.monotonic()
-        succeeded = [job for job in jobs if job.status is JobStatus.SUCCEEDED]
-        for job in jobs:
-            if job not in succeeded:
-                self._violated(f"job {job.job_id} has ended as {job.status}: {job.reason}")
-        lines = {line: paths for job in succeeded if job.spec for line, paths in lines_of(job.spec).items()}
-        branches = {job.published.branch for job in succeeded if job.published}
-        for branch in branches:
-            tree = {path: content for path, (_, content) in tree_of(load.repo, branch).items()}
-            for what in find_damage(tree, lines, is_final=True):
-                self._violated(f"{branch}: {what}")
         audit = await asyncio.to_thread(self._ground.fleet.audit)
         for difference in audit.kept:
             self._violated(f"audit: {difference.check}: {difference.where}: {difference.what}")
@@ -182,13 +188,24 @@ class Drive:
             self._violated(f"audit: {audit.dead_letters} dead letters")
         report = self._report
         report.audits += 1
-        report.jobs, report.changes = load.next_number, audit.changes
+        report.jobs, report.changes = report.jobs + len(jobs), audit.changes
         report.conflicts += sum(job.tally.conflicts for job in jobs)
         self._say(
             f"{load.repo.name}: {len(jobs)} jobs ended after {ended - began:.1f} s, audited in "
             f"{time.monotonic() - ended:.1f} s; {report.faults.total()} faults, {report.changes} changes, "
             f"{len(report.violations)} violations so far"
         )
+
+    async def _check_branch(self, load: Load) -> list[JobState]:
+        jobs = await self._wait_ended(load)
+        succeeded = [job for job in jobs if job.status is JobStatus.SUCCEEDED]
+        for job in jobs:
+            if job not in succeeded:
+                self._violated(f"job {job.job_id} has ended as {job.status}: {job.reason}")
+        for branch in {job.published.branch for job in succeeded if job.published}:
+            for what in load.faults_of(branch, [job.spec for job in succeeded if job.spec]):
+                self._violated(f"{branch}: {what}")
+        return jobs
 
     async def _wait_ended(self, load: Load) -> list[JobState]:
         """Wait until all jobs of a load have ended."""

@@ -27,8 +27,10 @@ from codeconvoy.workers.store.partition_state import state_key
 from tests.soak.agent import __file__ as agent
 from tests.soak.clock import CLOCK_FILE, set_clock
 from tests.soak.disk import Disk
+from tests.soak.load import GATED_TASKS
 from tests.soak.network import Network
 from tests.soak.schedule import PROCESSES, ROLES, Fault, Kind
+from tests.support import tickets
 from tests.support.fault_world import BROKER, QUICK, own_kafka, own_redis
 from tests.support.fleets import PARTITIONS, Fleet, executed, until
 from tests.support.kafka_cluster import kafka_cluster
@@ -211,7 +213,7 @@ def ground(directory: Path, *, has_disks: bool, is_cluster: bool = False) -> Ite
             f"redis://127.0.0.1:{networks['Redis'].port}/0",
             PREFIX,
             directory / "fleet",
-            roles=roles_file(),
+            roles=tickets.role(GATED_TASKS) + roles_file(),
             environment={"CONVOY_KAFKA_OPTIONS": json.dumps(QUICK), "TMPDIR": str(temporary)},
             program=executed(sys.executable, "-m", "tests.soak.clock"),
         )

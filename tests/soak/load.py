@@ -19,12 +19,14 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from tests.soak.agent import line_of, new_file
 from tests.soak.schedule import ROLES
-from tests.support.git_repos import repository
+from tests.support import tickets
+from tests.support.git_repos import repository, tree_of
 
 FILES = 8
 MOST_FILES = 3
 """Of one change."""
 JOBS_AT_ONCE = 3
+GATED_TASKS, CHECK_SECONDS = 4, 1
 LOOK_SECONDS = 0.25
 MOST_ROUNDS = 50
 """Of a task: with so many faults, nobody is to run out of them."""
@@ -51,6 +53,19 @@ def draw_job(seed: int, number: int, repo: Path) -> JobSpec:
         ),
         pipeline=Pipeline(generate=(), review=(), test=()),
         strategies=(Strategy.THREE_WAY, Strategy.REWORK),
+        max_rounds=MOST_ROUNDS,
+    )
+
+
+def gated_job(number: int, repo: Path) -> JobSpec:
+    """The job of this number behind a gate: two of its changes are red together."""
+    goals = (tickets.goal(f"j{number}-{n}", "shared" if n < 2 else "") for n in range(GATED_TASKS))
+    return JobSpec(
+        repository=str(repo),
+        workspace=repo.name,
+        tasks=tuple(TaskSpec(role=tickets.ROLE, goal=goal) for goal in goals),
+        pipeline=Pipeline(generate=(), review=(), test=()),
+        check=tickets.check(CHECK_SECONDS),
         max_rounds=MOST_ROUNDS,
     )
 
@@ -96,6 +111,7 @@ class Load:
     """Of all jobs that may be on the log."""
     open: dict[str, JobState | None] = field(default_factory=dict)
     """Jobs that have not ended, as they were last seen."""
+    at_once: int = JOBS_AT_ONCE
 
     @classmethod
     def begin(cls, fleet: Fleet, seed: int, repo: Path, first: int) -> "Load":
@@ -107,14 +123,24 @@ class Load:
         """Submit a job whenever one has ended, until cancelled."""
         while True:
             await self.look()
-            while len(self.open) < JOBS_AT_ONCE:
+            while len(self.open) < self.at_once:
                 await self._submit()
             await asyncio.sleep(LOOK_SECONDS)
 
-    async def _submit(self) -> None:
+    def _draw(self) -> JobSpec:
         job = draw_job(self.seed, self.next_number, self.repo)
-        self.next_number += 1
         self.lines.update(lines_of(job))
+        return job
+
+    def faults_of(self, branch: str, jobs: Sequence[JobSpec]) -> Sequence[str]:
+        """Compare a branch with what these jobs should have come to."""
+        lines = {line: paths for job in jobs for line, paths in lines_of(job).items()}
+        tree = {path: content for path, (_, content) in tree_of(self.repo, branch).items()}
+        return find_damage(tree, lines, is_final=True)
+
+    async def _submit(self) -> None:
+        job = self._draw()
+        self.next_number += 1
         try:
             job_id = await write_submission(self.fleet, job, f"{self.repo.name} {self.next_number}")
         except AWAY:
@@ -141,6 +167,20 @@ class Load:
         if missing := self.submitted - {job.job_id for job in jobs}:
             raise Unavailable("The projection", f"it does not know {sorted(missing)} yet", "Ask again")
         return jobs
+
+
+class GatedLoad(Load):
+    """The jobs of a workspace with a gate."""
+
+    @classmethod
+    def begin(cls, fleet: Fleet, seed: int, repo: Path, first: int) -> "Load":
+        return cls(fleet, seed, repository(repo, tickets.FILES), first, at_once=1)
+
+    def _draw(self) -> JobSpec:
+        return gated_job(self.next_number, self.repo)
+
+    def faults_of(self, branch: str, jobs: Sequence[JobSpec]) -> Sequence[str]:
+        return tickets.find_faults(self.repo, branch, [task.goal for job in jobs for task in job.tasks])
 
 
 def workspace_of(job: JobState) -> str:

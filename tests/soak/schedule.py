@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from enum import StrEnum
 from random import Random
 
+from tests.support import tickets
 from tests.support.fleets import CORE, FOLDS
 
 ROLES = ("scribe", "clerk", "editor")
 """The agents of the fleet."""
-PROCESSES = (*(name for name in CORE if name != "runner"), *ROLES)
-"""No test file is run here."""
+PROCESSES = (*CORE, *ROLES, tickets.ROLE)
 BROKER_KILLS = 6
 """Of a deck of faults, which has one of each other kind."""
 LONGEST_PAUSE = 1.0

@@ -12,6 +12,14 @@ groups:
           summary: Proposals wait, and none has landed for 15 minutes
           runbook: docs/operating.md#nothing-lands
 
+      - alert: ConvoyGateStalled
+        expr: max(convoy_gate_wait_seconds) > 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A job's proposals are queued, and its gate has answered none for an hour
+          runbook: docs/operating.md#a-gate-has-stalled
+
       - alert: ConvoyPartitionStopped
         expr: sum by (engine) (convoy_stopped_partitions) > 0
         for: 1m
@@ -34,7 +42,7 @@ groups:
 
       - alert: ConvoyRoleWithoutWorkers
         expr: >
-          sum by (role) (convoy_open_tasks{status=~"dispatched|last_call|merging"}) > 0
+          sum by (role) (convoy_open_tasks{status=~"dispatched|last_call|merging|queued"}) > 0
           unless on (role) convoy_agents
         for: 2m
         labels: { severity: critical }

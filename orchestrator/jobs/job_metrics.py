@@ -18,7 +18,15 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.preflight import is_preflight
-from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, Tally, TaskState, TaskStatus, merge_role
+from codeconvoy.schemas.job.state import (
+    MERGE_ROLE,
+    RUNNER_ROLE,
+    JobState,
+    Tally,
+    TaskState,
+    TaskStatus,
+    merge_role,
+)
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.engine.fold_consumer import Changes, Observer
@@ -41,6 +49,8 @@ class _OpenJob:
     merging: Mapping[str, int]
     """Tasks whose proposal is being merged, with the time of the proposal."""
     budget_used: float
+    gate_moved_at: int | None = None
+    """When the job began to wait for the gate, or last got an answer from it; None: nothing is queued."""
 
 
 class JobMetrics(Collector, Observer[JobState]):
@@ -84,6 +94,7 @@ class JobMetrics(Collector, Observer[JobState]):
         self._tests = counter("test_runs", "Runs of tests that agents wrote, by outcome", outcome=outcomes)
         outcomes = ("passed", "failed", "not_executed")
         self._checks = counter("checks", "Runs of jobs' own checks, by outcome", outcome=outcomes)
+        self._rejections = counter("gate_rejections", "Proposals that a gate has sent back")
         registry.register(self)
 
     # The observer -------------------------------------------------------------------------------
@@ -109,17 +120,21 @@ class JobMetrics(Collector, Observer[JobState]):
         if known is None or before is None:
             known, before = _OpenJob(after.status, {}, {}, 0.0), JobState(job_id=after.job_id)
         tasks, merging = Count(known.tasks), dict(known.merging)
+        moved_at = known.gate_moved_at or after.updated_at
         for task_id, (was, now) in after.tasks.changed_since(before.tasks).items():
             if was is not None and was.status.is_open:
                 tasks[_role_of(was), was.status] -= 1
             if now is not None and now.status.is_open:
                 tasks[_role_of(now), now.status] += 1
                 self._expose(now.task.role)
+            if was and now and was.status is TaskStatus.QUEUED and now.status is not TaskStatus.QUEUED:
+                moved_at = after.updated_at
             merging.pop(task_id, None)
             if now is not None and now.status is TaskStatus.MERGING and now.merge is not None:
                 merging[task_id] = now.proposed_at
         used = used_share(after.ledger.spent, after.spec.budget) if after.spec is not None else 0.0
-        return _OpenJob(after.status, +tasks, merging, used)
+        is_queued = tasks[RUNNER_ROLE, TaskStatus.QUEUED] > 0
+        return _OpenJob(after.status, +tasks, merging, used, moved_at if is_queued else None)
 
     def _expose(self, role: str) -> None:
         if role not in self._roles:
@@ -160,6 +175,7 @@ class JobMetrics(Collector, Observer[JobState]):
 
     def _count_tally(self, before: Tally, after: Tally) -> None:
         self._conflicts.inc(after.conflicts - before.conflicts)
+        self._rejections.inc(after.failed_checks - before.failed_checks)
         self._stale_reads.inc(after.stale_reads - before.stale_reads)
         for outcome, number in _more(before.proposals, after.proposals):
             self._proposals.labels(outcome).inc(number)
@@ -192,6 +208,12 @@ class JobMetrics(Collector, Observer[JobState]):
             "Seconds since the oldest proposal was made that is still being merged; 0: there is none",
             max(0.0, (self._now() - oldest) / 1_000),
         )
+        moved_at = min((job.gate_moved_at for job in jobs if job.gate_moved_at), default=self._now())
+        yield GaugeMetricFamily(
+            "convoy_gate_wait_seconds",
+            "The longest time for which a job has had queued proposals and no answer from its gate",
+            max(0.0, (self._now() - moved_at) / 1_000),
+        )
         yield GaugeMetricFamily(
             "convoy_jobs_nearly_out_of_budget",
             f"Jobs that have not ended and have used {NEARLY:.0%} of their budget",
@@ -200,7 +222,9 @@ class JobMetrics(Collector, Observer[JobState]):
 
 
 def _role_of(state: TaskState) -> str:
-    """The role whose turn it is: a merge is not done by the task's own."""
+    """The role whose turn it is: merges and the gate's checks are not done by the task's own."""
+    if state.status is TaskStatus.QUEUED:
+        return RUNNER_ROLE
     if state.status is not TaskStatus.MERGING:
         return state.task.role
     return merge_role(state.task.terms, state.merge.merge.strategy) if state.merge else MERGE_ROLE

@@ -30,6 +30,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERV
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.backoff import pause_after, sleep_unless
 from codeconvoy.workers.detector.conflict_detector import Detector
+from codeconvoy.workers.detector.gate_metrics import GateMetrics
 from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.crash_counts import RedisAttempts
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Observer
@@ -102,6 +103,10 @@ class ComponentMaker:
     def _jobs(self) -> JobMetrics:
         return JobMetrics(self._registry, self._fleet.now)
 
+    @cached_property
+    def _gates(self) -> GateMetrics:
+        return GateMetrics(self._registry)
+
     def make(self, kind: str, role: str = "") -> Component:
         """The component of a kind: a name of `FOLDS`, or `worker` and its role.
 
@@ -141,6 +146,8 @@ class ComponentMaker:
         """What follows the states of the fold of this name."""
         if name == WORKSPACES:
             return ChangePublisher(self._fleet.change_feed().publish)
+        if name == Detector.name:
+            return self._gates
         return self._jobs if name == ORCHESTRATOR else None
 
     async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:

@@ -81,7 +81,9 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
             running = tuple(run for run in gate.running if run.run_id != run_id)
             if running == gate.running:
                 return gate
-            return replace(gate, running=running, runs=gate.runs + 1, flaky=gate.flaky + is_flaky)
+            if is_flaky:
+                gate = replace(gate, flaky=gate.flaky + 1, flaky_tests=record.failed_tests)
+            return replace(gate, running=running, runs=gate.runs + 1)
 
 
 def _on_pass(gate: GateState, head: int) -> GateState:

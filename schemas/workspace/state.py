@@ -135,6 +135,8 @@ class GateState(_State, frozen=True, kw_only=True):
     """The number of runs that have ended."""
     flaky: int = 0
     """The number of trees that have passed after failing."""
+    flaky_tests: tuple[str, ...] = ()
+    """The tests that had failed on the last such tree, if the check writes a report."""
 
     def is_green_at(self, change: int) -> bool:
         """Whether this change is `green`, and its snapshot has not failed the check since."""

@@ -23,6 +23,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.workers.bus.protocol import Outgoing
 from tests.soak.proxy import forward
+from tests.support import tickets
 from tests.support.dashboards import PANELS
 from tests.support.fleets import Fleet, unique_prefix, until
 from tests.support.git_repos import repository
@@ -121,7 +122,9 @@ class Watched:
         """The alerts whose expressions have a result, with windows of seconds in place of minutes."""
         found = {name: re.sub(r"\[\d+m\]", "[5s]", alert["expr"]) for name, alert in alerts().items()}
         return {
-            name for name, query in found.items() if self.prometheus.values(query.replace("> 900", "> 1"))
+            name
+            for name, query in found.items()
+            if self.prometheus.values(re.sub("> (900|3600)", "> 1", query))
         }
 
 
@@ -146,7 +149,7 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
     slow_redis = forward(port, there.port, lambda: network.delay)
     Thread(target=asyncio.run, args=(slow_redis,), daemon=True).start()
     with models.server:
-        roles, keys = ROLES.format(url=models.server.url), {"OPENAI_API_KEY": "secret"}
+        roles, keys = ROLES.format(url=models.server.url) + tickets.role(1), {"OPENAI_API_KEY": "secret"}
         with Fleet(kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys) as fleet:
 
             def has_moved() -> bool:
@@ -155,7 +158,9 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
             models.has_moved, models.server.model = has_moved, models
             models.may_merge.set()
             models.may_end.set()
-            fleet.share("orchestrator", "detector", "git", "merge", "runner", "slow-editor", "merger")
+            fleet.share(
+                "orchestrator", "detector", "git", "merge", "runner", "slow-editor", "merger", tickets.ROLE
+            )
             # A second process of the folds that count: nothing may count twice.
             fleet.launch("orchestrator/1", "detector/1", "quick-editor")
             fleet.start("projector", CONVOY_REDIS=f"redis://127.0.0.1:{port}{there.path}")
@@ -215,6 +220,19 @@ def no_merge_ends(watched: Watched) -> Iterator[None]:
     yield
     watched.models.may_merge.set()
     watched.succeeds(job_id)
+
+
+@contextmanager
+def a_slow_check(watched: Watched) -> Iterator[None]:
+    """A queued proposal whose check takes far longer than the alert's threshold."""
+    repo = repository(watched.repo.with_name("tickets"), tickets.FILES)
+    tasks = [{"role": tickets.ROLE, "goal": tickets.goal("a")}]
+    job_id = watched.submit(
+        repository=str(repo), files=[], tasks=tasks, check=tickets.check(8), preflight=False
+    )
+    yield
+    watched.succeeds(job_id)
+    until(lambda: watched.prometheus.values("sum(convoy_gate_runs_total)") == {"": 1}, "the run is counted")
 
 
 @contextmanager
@@ -283,6 +301,7 @@ def a_small_budget(watched: Watched) -> Iterator[None]:
 
 FAULTS: Mapping[str, Callable[[Watched], AbstractContextManager[None]]] = {
     "ConvoyNothingLands": no_merge_ends,
+    "ConvoyGateStalled": a_slow_check,
     "ConvoyPartitionStopped": an_unknown_record,
     "ConvoyComponentMissing": partial(stopped, process="projector"),
     "ConvoyRoleWithoutWorkers": no_worker,

@@ -13,6 +13,7 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.jobs.job_metrics import JobMetrics
 from codeconvoy.orchestrator.processes.status_server import StatusServer
 from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.workers.detector.gate_metrics import GateMetrics
 from codeconvoy.workers.engine.metrics import Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.safeguards.chain import Chain
@@ -27,6 +28,7 @@ HEALTHY = {
     'convoy_healthy{component="projector"}': "1x60",
     'convoy_healthy{component="detector"}': "1x60",
     "convoy_oldest_undecided_proposal_seconds": "20x60",
+    "convoy_gate_wait_seconds": "600x60",
     'convoy_proposals_total{outcome="landed"}': "0+5x60",
     'convoy_lag_records{engine="detector"}': "0 3 0 8 2x56",
     'convoy_stopped_partitions{engine="detector"}': "0x60",
@@ -47,6 +49,7 @@ FAULTS: Mapping[str, Mapping[str, str]] = {
         "convoy_oldest_undecided_proposal_seconds": "0+60x60",
         'convoy_proposals_total{outcome="landed"}': "7x60",
     },
+    "ConvoyGateStalled": {"convoy_gate_wait_seconds": "3000+60x60"},
     "ConvoyPartitionStopped": {'convoy_stopped_partitions{engine="detector"}': "1x60"},
     "ConvoyComponentMissing": {'convoy_healthy{component="detector"}': "1 1 stale"},
     "ConvoyRoleWithoutWorkers": {'convoy_agents{role="merge",state="working"}': "0 0 stale"},
@@ -63,6 +66,7 @@ def exposed() -> str:
     """What a process with all components would serve at /metrics."""
     registry = CollectorRegistry()
     Families(registry)
+    GateMetrics(registry)
     ModelMetrics(registry)
     JobMetrics(registry, lambda: time.time_ns() // 1_000_000)
     StatusServer(registry, (), "127.0.0.1", 0).close()

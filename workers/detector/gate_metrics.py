@@ -1,0 +1,32 @@
+"""Prometheus metrics of gates, from the states that the detector has stored."""
+
+from prometheus_client import CollectorRegistry, Counter
+from typing_extensions import override
+
+from codeconvoy.schemas.workspace.state import Workspace
+from codeconvoy.workers.engine.fold_consumer import Changes, Observer
+
+
+class GateMetrics(Observer[Workspace]):
+    """Counts for the workspaces of this process's partitions, so a sum over all processes is right."""
+
+    def __init__(self, registry: CollectorRegistry) -> None:
+        self._runs = Counter("convoy_gate_runs", "Runs of checks by gates", registry=registry)
+        text = "Trees that have passed a gate's check after failing it"
+        self._flaky = Counter("convoy_gate_flaky_runs", text, registry=registry)
+        self._red = Counter(
+            "convoy_gate_red_heads", "Times that a workspace has turned red", registry=registry
+        )
+
+    @override
+    async def stored(self, changes: Changes[Workspace]) -> None:
+        for workspaces in changes.values():
+            for before, after in workspaces.values():
+                if before is not None:
+                    self._runs.inc(after.gate.runs - before.gate.runs)
+                    self._flaky.inc(after.gate.flaky - before.gate.flaky)
+                    self._red.inc(before.gate.red is None and after.gate.red is not None)
+
+    @override
+    def revoked(self, partition: int) -> None:
+        pass

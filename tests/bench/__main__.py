@@ -23,6 +23,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
     coding_agents,
     failover,
+    gate,
     landing,
     merge_driver,
     overhead,
@@ -36,6 +37,7 @@ Measure = Callable[[Ground], Iterator[Figure]]
 
 ALL: Mapping[str, Measure] = {
     "agents": coding_agents.measure,
+    "gate": gate.measure,
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,
     "landing": landing.measure,

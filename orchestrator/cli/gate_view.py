@@ -1,0 +1,91 @@
+"""Formats the gate of a job's workspace: its queue, its running checks, and what it keeps off the branch."""
+
+from collections.abc import Iterator
+
+from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, duration, plain
+from codeconvoy.orchestrator.jobs.job_results import label_of, left_in_queue
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.workspace.state import NEW_GATE, GateState, RunningCheck
+
+NAMES_SHOWN = 3
+
+
+def gate_changes(job: JobState, before: GateState | None, after: GateState | None) -> Iterator[str]:
+    """Yield a line for each thing that has happened at the gate between two looks."""
+    if after is None:
+        return
+    if before is not None and after.flaky > before.flaky:
+        yield f"gate: {_describe_flaky(after)}"
+    before = before or NEW_GATE
+    if after.red is not None and before.red is None:
+        yield f"gate: {_describe_red(after)}"
+    elif after.red is None and before.red is not None and after.green != before.green:
+        yield f"gate: change {after.green} passes the check"
+    for run in after.running:
+        if run not in before.running:
+            yield f"gate: {_describe_run(job, run)}; {len(after.queue)} queued"
+
+
+def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]:
+    """Yield the present state of a gate. `now` is in milliseconds since the epoch."""
+    if gate is None:
+        return
+    green = "not green yet" if gate.green is None else f"green at change {gate.green}"
+    yield f"{len(gate.queue)} queued, {green}, {job.tally.failed_checks} sent back"
+    for run in gate.running:
+        yield f"{_describe_run(job, run)}, for {duration(max(0, now - run.since) / 1000)}"
+    if gate.red is not None:
+        yield _describe_red(gate)
+    if gate.flaky:
+        yield _describe_flaky(gate)
+
+
+def queue_places(gate: GateState | None) -> dict[str, str]:
+    """Return what each queued task waits for, by its id."""
+    if gate is None:
+        return {}
+    checked = {task for run in gate.running for task in run.tasks}
+    return {
+        entry.task_id: f"{place} of {len(gate.queue)} at the gate"
+        + ", being checked" * (entry.task_id in checked)
+        for place, entry in enumerate(gate.queue, 1)
+    }
+
+
+def gate_summary(job: JobState, gate: GateState | None) -> Iterator[tuple[str, str]]:
+    """Yield the rows of a job's summary about what has passed the check, and where the rest is."""
+    if job.tally.failed_checks:
+        yield "gate", f"sent back {counted(job.tally.failed_checks, 'proposal')} that broke the check"
+    if gate is not None and gate.flaky:
+        yield "flaky", _describe_flaky(gate)
+    for state in left_in_queue(job):
+        yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.task_id[:SHORT_ID]}"
+    if (published := job.published) is None:
+        return
+    withheld = counted(published.withheld, "more change")
+    if published.red_branch:
+        yield "red", f"{published.red_branch} has {withheld}, and has not passed the check"
+    elif published.withheld:
+        yield "withheld", f"{withheld} must pass the check first: convoy publish {job.job_id[:SHORT_ID]}"
+    elif published.is_unchecked and published.commits:
+        yield "red", f"{published.branch} has never passed the check"
+    if published.job_commit != published.commit and not job.has_gate:
+        yield "checked", f"commit {published.job_commit[:12]}; the later ones came after this job's check"
+
+
+def _describe_run(job: JobState, run: RunningCheck) -> str:
+    if not run.tasks:
+        return f"checking change {run.head}"
+    names = [plain(label_of(job.tasks[task])) if task in job.tasks else "another job's" for task in run.tasks]
+    return f"checking {counted(len(names), 'proposal')} ({first_names(names, NAMES_SHOWN)})"
+
+
+def _describe_red(gate: GateState) -> str:
+    last_line = plain(gate.red_output).strip().rpartition("\n")[2]
+    return f"{f'change {gate.red}' if gate.red else 'the base commit'} fails the check: {last_line:.160}"
+
+
+def _describe_flaky(gate: GateState) -> str:
+    tests = f": {plain(first_names(gate.flaky_tests, NAMES_SHOWN))}" if gate.flaky_tests else ""
+    return f"the check has failed and then passed on the same files, {counted(gate.flaky, 'time')}{tests}"

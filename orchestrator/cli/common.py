@@ -27,6 +27,8 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 
 T = TypeVar("T")
+SHORT_ID = 8
+"""Characters of a job's id that are shown where it is to be typed."""
 
 
 class Panel(StrEnum):
@@ -97,6 +99,16 @@ def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]
 def plain(text: str) -> str:
     """Text from elsewhere (a path, a reason, a model's words) that can't steer a terminal."""
     return "".join(c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
+
+
+def duration(seconds: float) -> str:
+    """Such as 8.2 s, 3 min 05 s, 2 h 10 min."""
+    if seconds < 60:
+        return f"{seconds:.1f} s"
+    minutes, rest = divmod(round(seconds), 60)
+    if minutes < 60:
+        return f"{minutes} min {rest:02d} s"
+    return f"{minutes // 60} h {minutes % 60:02d} min"
 
 
 def counted(number: int, noun: str) -> str:

@@ -41,6 +41,11 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
         yield _describe_flaky(gate)
 
 
+def running_checks(job: JobState, gate: GateState | None) -> list[str]:
+    """Describe each check that runs now."""
+    return [_describe_run(job, run) for run in gate.running] if gate is not None else []
+
+
 def queue_places(gate: GateState | None) -> dict[str, str]:
     """Return what each queued task waits for, by its id."""
     if gate is None:

@@ -10,13 +10,15 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from codeconvoy.orchestrator.cli.common import counted, plain
+from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, duration, plain
+from codeconvoy.orchestrator.cli.gate_view import gate_changes, gate_lines, gate_summary, running_checks
 from codeconvoy.orchestrator.jobs.job_results import (
     answer_of,
     awaited_by,
     files_approved,
     files_changed,
     label_of,
+    left_in_queue,
     open_conflicts,
     subject_of,
     tests_of,
@@ -27,12 +29,21 @@ from codeconvoy.schemas.budget import NANO, dollars, has_cap, of_budget
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.preflight import is_preflight, preflight_of
-from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import (
+    GIT_ROLE,
+    MERGE_ROLE,
+    RUNNER_ROLE,
+    JobState,
+    Stage,
+    TaskState,
+    TaskStatus,
+)
 from codeconvoy.schemas.job.step import queued
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Checked, Planned
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
+from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.git.source import Remote, locate
 
@@ -47,8 +58,6 @@ ACTIVITIES_SHOWN = 12
 """Coding agents at work."""
 TROUBLES_SHOWN, CONFLICTS_SHOWN = 3, 5
 BLOCKED_SHOWN = 5
-SHORT_ID = 8
-"""Characters of a job's id that are shown where it is to be typed."""
 
 
 def unique_length(ids: Sequence[str]) -> int:
@@ -61,16 +70,6 @@ def unique_length(ids: Sequence[str]) -> int:
 def elapsed_seconds(job: JobState, now: int) -> float:
     """From the submission to the last fact of a job that has ended, or to `now` (milliseconds)."""
     return max(0, (job.updated_at if job.ended else now) - job.submitted_at) / 1000
-
-
-def duration(seconds: float) -> str:
-    """Such as 8.2 s, 3 min 05 s, 2 h 10 min."""
-    if seconds < 60:
-        return f"{seconds:.1f} s"
-    minutes, rest = divmod(round(seconds), 60)
-    if minutes < 60:
-        return f"{minutes} min {rest:02d} s"
-    return f"{minutes // 60} h {minutes % 60:02d} min"
 
 
 def spent(job: JobState) -> dict[str, float] | None:
@@ -158,6 +157,8 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "commit": published.job_commit if published else "",
         "base_commit": published.base_commit if published else "",
         "commits": published.commits if published else 0,
+        "red_branch": job.published.red_branch if job.published else "",
+        "left_in_queue": [state.task.task_id for state in left_in_queue(job)],
         "facts": job.facts,
     }
 
@@ -256,11 +257,13 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
     job = look.job
     waiting = [state for state in job.tasks.values() if state.status.is_open and not state.is_blocked]
     tasks = [queued(state) for state in waiting if state.status is not TaskStatus.HUMAN]
-    if absent := sorted({task.role for task in tasks} - set(running)):
+    runners = {RUNNER_ROLE for state in waiting if state.status is TaskStatus.QUEUED}
+    if absent := sorted({*runners, *(task.role for task in tasks)} - set(running)):
         return f"Is a worker of each role running? None is seen of {', '.join(absent)}. See `convoy doctor`"
     agents = [(one.waiting, _activity_line(job.tasks[task], one)) for task, one in look.activities.items()]
     causes = [
         *(line for is_waiting, line in agents if is_waiting),
+        *(f"The gate is {line}" for line in running_checks(job, look.gate)),
         *(_short(str(one)) for one in troubles_of(job) if one.status.is_open),
         *(line for _, line in agents),
         *(f"Waiting for {_work_of(task)}. See `convoy tasks`" for task in tasks),
@@ -303,6 +306,15 @@ class Look:
     job: JobState
     activities: Mapping[str, Activity]
     """By task."""
+    gate: GateState | None = None
+
+
+def gate_events(before: Look | None, look: Look) -> Iterator[str]:
+    """What has happened at the gate between two looks, and how the branch has grown, a line each."""
+    yield from gate_changes(look.job, before.gate if before else None, look.gate)
+    old, new = before.job.published if before else None, look.job.published
+    if new is not None and not look.job.ended and new.commits > (old.commits if old else 0):
+        yield f"published {plain(new.branch)}: {counted(new.commits, 'commit')}"
 
 
 def edits(before: Look | None, look: Look) -> Iterator[str]:
@@ -341,6 +353,8 @@ def progress(look: Look, now: int, events: tuple[str, ...]) -> Table:
         grid.add_row("", Text(_activity_line(job.tasks[task_id], activity)))
     for state in [one for one in job.tasks.values() if one.waits_for_needs][:BLOCKED_SHOWN]:
         grid.add_row("", Text(_needs_line(job, state)))
+    for i, line in enumerate(gate_lines(job, look.gate, now)):
+        grid.add_row("" if i else "gate", Text(line))
     for trouble in [one for one in troubles_of(job) if one.status.is_open][:TROUBLES_SHOWN]:
         grid.add_row("", Text(_short(str(trouble)), "yellow"))
     for path, strategy in list(open_conflicts(job).items())[:CONFLICTS_SHOWN]:
@@ -370,7 +384,9 @@ _MERGED = {
 }
 
 
-def summary(job: JobState, now: int, directory: str = "") -> Iterator[tuple[str, str]]:
+def summary(
+    job: JobState, now: int, directory: str = "", gate: GateState | None = None
+) -> Iterator[tuple[str, str]]:
     """A job at its end: names and values, in order. What is on the branch, and why the rest is not.
 
     `directory` is where the user is: git's commands need no path in the repository itself.
@@ -383,6 +399,7 @@ def summary(job: JobState, now: int, directory: str = "") -> Iterator[tuple[str,
         yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
     else:
         yield from _results(job)
+    yield from gate_summary(job, gate)
     for state in job.tasks.values():
         if answer := answer_of(state):
             yield "answer", f"{plain(subject_of(state.task))}: {plain(answer)}"

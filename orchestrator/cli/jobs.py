@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.cli.common import (
     OutputOption,
     Panel,
     counted,
+    duration,
     not_empty,
     plain,
     print_json,
@@ -50,6 +51,7 @@ from codeconvoy.orchestrator.fleet.connection import check_partitions, credentia
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.jobs.accept_checks import accept_warnings
+from codeconvoy.orchestrator.jobs.gate_status import gate_json, read_gate
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, short_goal
 from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
@@ -265,7 +267,7 @@ def jobs(output: OutputOption = Output.TEXT) -> None:
             (
                 job.job_id[:length],
                 str(job.status),
-                job_view.duration(job_view.elapsed_seconds(job, now_ms())),
+                duration(job_view.elapsed_seconds(job, now_ms())),
                 str(job.tally.changes),
                 str(job.tally.conflicts),
                 job_view.budget_line(job) or "–",
@@ -437,7 +439,7 @@ async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
     """Show a job until it has ended; answers it as it ended."""
     console = stdout()
     if output is Output.JSON:
-        return await follow(fleet, job_id, lambda _, look: print_json(job_view.as_json(look.job, now_ms())))
+        return await follow(fleet, job_id, lambda _, look: _print_json(look))
     if not console.is_terminal:
         ended = await follow(fleet, job_id, lambda before, look: _print_changes(console, before, look))
         console.print()
@@ -452,16 +454,26 @@ async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
                         console.print(line, soft_wrap=True)
                     else:
                         lines.append(line)
+                lines.extend(job_view.gate_events(before, look))
                 live.update(job_view.progress(look, now_ms(), tuple(lines)), refresh=True)
 
             ended = await follow(fleet, job_id, show, every_look=True)
-    for name, value in job_view.summary(ended, now_ms(), os.getcwd()):
+    gate = await read_gate(fleet.workspaces(), ended)
+    for name, value in job_view.summary(ended, now_ms(), os.getcwd(), gate):
         console.print(f"{name:<10}{value}", soft_wrap=True)
     return ended
 
 
+def _print_json(look: Look) -> None:
+    print_json(job_view.as_json(look.job, now_ms()) | {"gate": gate_json(look.gate)})
+
+
 def _print_changes(console: Console, before: Look | None, look: Look) -> None:
-    for line in (*job_view.changes(before.job if before else None, look.job), *job_view.edits(before, look)):
+    for line in (
+        *job_view.changes(before.job if before else None, look.job),
+        *job_view.edits(before, look),
+        *job_view.gate_events(before, look),
+    ):
         console.print(f"{time.strftime('%H:%M:%S')} {line}", soft_wrap=True)
 
 
@@ -474,6 +486,7 @@ async def follow(
         Unavailable: the job does not reach the projection.
     """
     projection, activities = fleet.jobs(), RedisActivities(fleet.redis, fleet.redis_prefix)
+    workspaces = fleet.workspaces()
     before: Look | None = None
     clock = asyncio.get_running_loop().time
     changed_at, told = clock(), False
@@ -485,9 +498,9 @@ async def follow(
                 "projection", reason, "Is `convoy projector` running? `convoy watch` takes the job up again"
             )
         if job is not None:
-            look = Look(job, await activities.read(agents_at_work(job)))
-            known = (before.job.facts, before.activities) if before is not None else None
-            has_changed = (job.facts, look.activities) != known
+            look = Look(job, await activities.read(agents_at_work(job)), await read_gate(workspaces, job))
+            known = (before.job.facts, before.activities, before.gate) if before is not None else None
+            has_changed = (job.facts, look.activities, look.gate) != known
             if every_look or has_changed:
                 show(before, look)
             if has_changed:

@@ -8,6 +8,7 @@ import typer
 
 from codeconvoy.orchestrator.cli.command_text import readable
 from codeconvoy.orchestrator.cli.common import (
+    SHORT_ID,
     Output,
     OutputOption,
     Panel,
@@ -17,7 +18,6 @@ from codeconvoy.orchestrator.cli.common import (
     stderr,
     with_fleet,
 )
-from codeconvoy.orchestrator.cli.job_view import SHORT_ID
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts

@@ -12,6 +12,7 @@ from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
     Panel,
+    duration,
     not_empty,
     plain,
     print_json,
@@ -21,11 +22,13 @@ from codeconvoy.orchestrator.cli.common import (
     text_json,
     with_fleet,
 )
-from codeconvoy.orchestrator.cli.job_view import duration, unique_length
+from codeconvoy.orchestrator.cli.gate_view import gate_lines, queue_places
+from codeconvoy.orchestrator.cli.job_view import unique_length
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
-from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, turns_of
 from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue
+from codeconvoy.orchestrator.jobs.gate_status import read_gate
 from codeconvoy.orchestrator.jobs.job_results import (
     agents_at_work,
     answer_of,
@@ -37,6 +40,7 @@ from codeconvoy.orchestrator.jobs.job_results import (
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 
 SHORT = 12
@@ -73,14 +77,16 @@ def tasks(
     ```
     """
 
-    async def work(fleet: Fleet) -> tuple[JobState, int, dict[str, str]]:
+    async def work(fleet: Fleet) -> tuple[JobState, int, dict[str, str], GateState | None]:
         projection = fleet.jobs()
         found = await find_job(projection, job)
         known = [task_id for one in await projection.jobs() for task_id in one.tasks]
         activities = await RedisActivities(fleet.redis, fleet.redis_prefix).read(agents_at_work(found))
-        return found, unique_length(known), {task_id: one.waiting for task_id, one in activities.items()}
+        gate = None if found.ended else await read_gate(fleet.workspaces(), found)
+        waits = {task_id: one.waiting for task_id, one in activities.items()}
+        return found, unique_length(known), waits | queue_places(gate), gate
 
-    found, length, waits = with_fleet(work)
+    found, length, waits, gate = with_fleet(work)
     waits |= {task_id: awaited_by(found, one) for task_id, one in found.tasks.items() if one.waits_for_needs}
     listed = [one for one in found.tasks.values() if state.includes(one.status)]
     if output is Output.JSON:
@@ -98,6 +104,8 @@ def tasks(
         for one in listed
     ]
     print_table(("task", "role", "about", "round", "state", "last trouble"), rows)
+    for line in gate_lines(found, gate, now_ms()):
+        stdout().print(f"gate: {line}", soft_wrap=True)
 
 
 TaskArgument = Annotated[

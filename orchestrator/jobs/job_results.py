@@ -102,6 +102,11 @@ def agents_at_work(job: JobState) -> list[str]:
     ]
 
 
+def left_in_queue(job: JobState) -> list[TaskState]:
+    """Return the tasks whose proposals were still waiting for the gate when the job was stopped."""
+    return [state for state in job.tasks.values() if state.status is TaskStatus.CANCELLED and state.queued]
+
+
 def open_conflicts(job: JobState) -> dict[str, Strategy]:
     """The strategy that resolves a conflict now, by what its task is about."""
     found = {}

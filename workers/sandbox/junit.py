@@ -5,7 +5,7 @@ Surefire's reruns. A report is untrusted, so it is parsed as a stream, without a
 """
 
 import re
-from collections.abc import Collection, Container
+from collections.abc import Container
 from dataclasses import dataclass, field
 from xml.parsers import expat
 
@@ -16,8 +16,6 @@ MAX_DEPTH = 100
 MAX_NAME_CHARS = 1_000
 """A longer name is cut, and ends in its hash."""
 MAX_FAILED = 100_000
-MAX_ARGUMENT_CHARS = 30_000
-"""The length of all test names on one command line. Joined, they still fit into one argument."""
 _CONTROL = re.compile(rb"[\x01-\x08\x0b\x0c\x0e-\x1f]|&#(?:27|x1[bB]);")
 """XML forbids these characters, but reporters copy them from coloured output."""
 
@@ -123,17 +121,14 @@ def _shorten(name: str) -> str:
     return name if len(name) <= MAX_NAME_CHARS else f"{name[:MAX_NAME_CHARS]}…{sha256(name.encode())[:12]}"
 
 
-def arguments_for(failed: Collection[FailedTest], files: Container[str]) -> tuple[str, ...]:
-    """Return the arguments that make a tool run these tests again; empty if that can't be done safely.
+def argument_for(test: FailedTest, files: Container[str]) -> str:
+    """Return the argument that makes a tool run a test again; empty if there is no safe one.
 
-    Args:
-        failed: the tests.
-        files: the paths of the tree on which they failed, from the folder in which the tool starts.
+    `files` are the paths of the tree on which the test failed, from the folder in which the tool starts.
     """
-    names = sorted({_argument(test, files) for test in failed})
+    argument = _argument(test, files)
     # A tool would read `-x` as an option, and pytest `@x` as a file of options.
-    is_safe = all(0 < len(name) <= MAX_NAME_CHARS and name[0] not in "-@" for name in names)
-    return tuple(names) if is_safe and sum(map(len, names)) <= MAX_ARGUMENT_CHARS else ()
+    return "" if len(argument) > MAX_NAME_CHARS or argument.startswith(("-", "@")) else argument
 
 
 def _argument(test: FailedTest, files: Container[str]) -> str:

@@ -1,7 +1,7 @@
 """Runs a workspace's check on a prefix of a stack, in a sandbox."""
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from typing_extensions import override
@@ -13,6 +13,7 @@ from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.sandbox.junit import argument_for
 from codeconvoy.workers.tasks.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.gate.search import CheckRun
 from codeconvoy.workers.tasks.gate.stack import Stack
@@ -31,6 +32,8 @@ class CheckRequest:
     """The tests to run with `recheck`; empty: the whole check."""
     log: CommandLog | None = None
     """Receives the whole output."""
+    arguments: tuple[str, ...] = ()
+    """The arguments that select `tests`. Without them, the whole check runs in place of `recheck`."""
 
 
 class Checker(Protocol):
@@ -55,13 +58,22 @@ class SandboxChecker(Checker):
     @override
     async def run(self, request: CheckRequest) -> CheckRun:
         head = request.stack.head
-        command, settings = head.base.check, head.base.gate
+        settings = head.base.gate
         assert settings is not None, "only a workspace with a gate has a stack"
+        command = settings.recheck if request.arguments else head.base.check
         below = await self.snapshots.read(head.name, head.changes)
         tree = await asyncio.to_thread(_with_prefix, below, request.stack, request.prefix)
         commands = SnapshotCommands(self.preparations, settings.directory, request.log or CommandLog())
         try:
-            ended = await commands.run(command, tree, request.seconds, prepare=settings.prepare, tests=False)
+            ended = await commands.run(
+                command,
+                tree,
+                request.seconds,
+                prepare=settings.prepare,
+                tests=False,
+                report=settings.check_report,
+                arguments=request.arguments,
+            )
         except AgentError as error:
             if error.retryable:
                 raise
@@ -69,7 +81,17 @@ class SandboxChecker(Checker):
         output = output_of(ended) or f"exit status {ended.exit_code}, without output"
         if ended.sandbox == "none":
             raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
-        return CheckRun(_outcome(command, ended, output), output, exit_code=ended.exit_code)
+        run = CheckRun(_outcome(command, ended, output), output, exit_code=ended.exit_code)
+        if ended.junit is None or not (ended.junit.tests or ended.junit.failed):
+            return run
+        files = _paths_from_every_folder(tree) if ended.junit.failed else set()
+        arguments = {str(test): argument_for(test, files) for test in ended.junit.failed}
+        return replace(run, failed_tests=frozenset(arguments), arguments=arguments)
+
+
+def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:
+    """Return each file's path from each folder above it: a check may change to any of them."""
+    return {path.split("/", level)[-1] for path in tree.files for level in range(path.count("/") + 1)}
 
 
 def _with_prefix(tree: SnapshotTree, stack: Stack, prefix: int) -> SnapshotTree:
@@ -88,5 +110,7 @@ def _outcome(command: str, ended: CommandOutcome, output: str) -> CheckOutcome:
         return CheckOutcome.TIMED_OUT
     if ended.exit_code == 0:
         return CheckOutcome.PASSED
+    if ended.junit is not None and ended.junit.failed:  # a test's own output may look like a missing tool
+        return CheckOutcome.FAILED
     has_started = ended.tests_passed or diagnose_check(command, ended.exit_code, output).has_started
     return CheckOutcome.FAILED if has_started else CheckOutcome.NOT_STARTED

@@ -152,10 +152,13 @@ class Gate:
         """Run checks side by side. Stop them and return False if their proposals can't land any more."""
         step, limit = self._step_id(stack.head), _settings(stack.head).seconds
         clock = asyncio.get_running_loop().time
+        arguments = memory.arguments_for(move.tests)
 
         async def run(prefix: int) -> None:
             request, begun = (
-                CheckRequest(stack, prefix, memory.time_limit(prefix, limit), move.tests),
+                CheckRequest(
+                    stack, prefix, memory.time_limit(prefix, limit), move.tests, arguments=arguments
+                ),
                 clock(),
             )
             ended = await self._checks.run(request, step, memory.runs_on(prefix))

@@ -57,6 +57,12 @@ class CheckMemory:
         """Return the runs on a prefix of the stack."""
         return self.runs[self.trees[prefix]]
 
+    def arguments_for(self, tests: Iterable[str]) -> tuple[str, ...]:
+        """Return the arguments of `recheck` for tests that have failed; empty if one can't be named."""
+        known = dict(pair for runs in self.runs.values() for run in runs for pair in run.arguments.items())
+        arguments = sorted({known.get(test, "") for test in tests})
+        return tuple(arguments) if all(arguments) else ()
+
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
         """Remember a run."""
         self.runs_on(prefix).append(run)

@@ -5,8 +5,8 @@ head. The whole stack is checked first. If it fails, shorter prefixes are checke
 first proposal fails alone.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
 
@@ -29,6 +29,8 @@ class CheckRun:
     exit_code: int = 0
     is_cut_short: bool = False
     """The run was stopped before the gate's time limit, because it took far longer than those that pass."""
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    """What `recheck` needs to run each failed test; empty for one that can't be named."""
 
     @property
     def has_passed(self) -> bool:

@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
 from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.junit import FailedTest, arguments_for, parse_report
+from codeconvoy.workers.sandbox.junit import argument_for, parse_report
 from codeconvoy.workers.sandbox.junit_files import MAX_FILE_BYTES, JunitFiles
 from tests.support.git_repos import repository
 
@@ -61,7 +61,7 @@ def failing(name):
 def test_the_failed_tests_of_real_tools(tool, failed, arguments):
     report = parse_report((REPORTS / f"{tool}.xml").read_bytes())
     assert sorted(map(str, report.failed)) == failed
-    assert list(arguments_for(report.failed, {CART, "tests/test_broken.py"})) == arguments
+    assert sorted({argument_for(test, {CART, "tests/test_broken.py"}) for test in report.failed}) == arguments
 
 
 @pytest.mark.parametrize(
@@ -85,8 +85,8 @@ def test_colour_codes_do_not_spoil_a_report():
 
 
 @pytest.mark.parametrize("name", ["--help", "@options", "", pytest.param("a" * 2_000, id="long")])
-def test_one_unsafe_name_rules_out_the_recheck(name):
-    assert arguments_for({FailedTest("", "b"), *parse_report(failing(name)).failed}, ()) == ()
+def test_an_unsafe_name_is_no_argument(name):
+    assert [argument_for(test, ()) for test in parse_report(failing(name)).failed] == [""]
 
 
 def test_only_regular_files_that_the_command_wrote_count(tmp_path):

@@ -244,6 +244,13 @@ def _published(fleet: SimFleet, folded: Folded) -> Iterator[str]:
     published = folded.line.workspace.published
     last = published.change if published is not None else 0
     by_job = {change.job_id: change.number for state in _workspaces(folded) for change in state.landed}
+    # A gate keeps changes from the branch if their job fails its check, or is cancelled before it.
+    completed = {
+        fact.job_id
+        for fact in folded.facts
+        if isinstance(fact.payload, JobFinished)
+        and fact.payload.status in (JobStatus.SUCCEEDED, JobStatus.PARTIAL)
+    }
     for job_id, number in by_job.items():
-        if job_id and number > last:
+        if job_id and number > last and (job_id in completed or folded.line.workspace.gate.green is None):
             yield f"change {number} of {job_id} is not on the branch, which holds {last}"

@@ -80,7 +80,8 @@ class Line:
                 yield f"{edit.path} landed over something else than its base"
         if proposed.merge is not None and strategy is Strategy.THREE_WAY:
             conflict = before.round(record.task_id).conflict
-            original = self._records[conflict.proposal].payload if conflict is not None else None
+            offset = conflict.proposal if conflict is not None else proposed.dequeues
+            original = self._records[offset].payload if offset in self._records else None
             if isinstance(original, Proposed):
                 yield from self._merged(original.edits, proposed.edits)
         results = {edit.path: edit.result for edit in proposed.edits}

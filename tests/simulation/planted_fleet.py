@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import msgspec
 
@@ -85,6 +85,7 @@ class FleetBug:
     shows: Sequence[str]
     is_calm: bool = False
     """It has to show without any fault."""
+    world: str = "fleet"
 
     @contextmanager
     def planted(self) -> Iterator[None]:
@@ -117,6 +118,20 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     ),
     "needs ignored": FleetBug(
         {"codeconvoy.schemas.job.needs.unmet_needs": lambda job, state: ()}, ["_needs"]
+    ),
+    "batch lands out of turn": FleetBug(
+        {
+            "codeconvoy.schemas.workspace.gate.is_in_turn": lambda gate, stamp, head: True,
+            "codeconvoy.workers.tasks.gate.gate.Gate._is_current": AsyncMock(return_value=True),
+        },
+        ["_gate"],
+        world="gate",
+    ),
+    "green inside a batch": FleetBug(
+        {"codeconvoy.schemas.gate_records.Stamp.is_green": True}, ["_gate"], world="gate"
+    ),
+    "blame without checking the head": FleetBug(
+        {"codeconvoy.workers.tasks.gate.search.judge_head": lambda evidence: True}, ["_gate"], world="gate"
     ),
     "outputs lost": FleetBug(_NOT_AGAIN, ["_events"]),
     "contents dropped": FleetBug(

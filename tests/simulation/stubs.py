@@ -152,7 +152,7 @@ class StubGit:
     async def _import(self, task: Task, work: ImportWork) -> Proposed:
         workspaces, name = self.access.workspaces, task.workspace
         if (view := await workspaces.view(name)) is None or view.base.missing:
-            await self._open(name)
+            await self._open(name, work)
             view = await workspaces.view(name)
             if view is None or view.base.missing:
                 raise Unavailable("projection", "the workspace is not open yet", "Wait")
@@ -172,11 +172,12 @@ class StubGit:
                 commit=work.ref,
                 files=there,
                 absent=tuple(path for path in snapshot.files if path not in there),
+                has_gate=view.base.gate is not None,
             ),
             role=GIT_ROLE,
         )
 
-    async def _open(self, name: str) -> None:
+    async def _open(self, name: str, work: ImportWork) -> None:
         """Begin the workspace with the first commit, in as many parts as it has files."""
         commit, files = next(iter(self.repository.items()))
         for part, (path, content) in enumerate(files.items()):
@@ -188,6 +189,7 @@ class StubGit:
                 files=(Listed(path=path, entry=Entry(blob=ids.blob_id(content))),),
                 part=part,
                 parts=len(files),
+                gate=work.gate,
             )
             await self.access.writer.append(self.access.writer.ownerless(name, f"open {part}", opened))
 
@@ -211,12 +213,21 @@ class StubGit:
     async def _publish(self, task: Task) -> Proposed:
         workspaces, name = self.access.workspaces, task.workspace
         number = (await workspaces.snapshot(name, (), task.after)).number
+        await workspaces.catch_up(name)
+        if (view := await workspaces.view(name)) is not None and view.base.gate is not None:
+            is_interim = isinstance(task.work, PublishWork) and task.work.is_interim
+            number = (0 if is_interim else number) if view.gate.green is None else view.gate.green
         commit, base = next(iter(self.repository.items()))
         changes = await workspaces.changes(name, 0, number)
         files = files_after({path: _entry(content) for path, content in base.items()}, changes)
         self.branch.files[number] = files
         published = Published(
-            branch="all", commit=f"change {number}", base_commit=commit, commits=number, change=number
+            branch="all",
+            commit=f"change {number}",
+            base_commit=commit,
+            commits=number,
+            change=number,
+            checked_commit=f"change {number}",
         )
         return Proposed(snapshot=number, result=published, role=GIT_ROLE)
 

@@ -58,7 +58,7 @@ def shows_in_fleet(bug: str, seed: int) -> bool:
     """The same of a bug in the rules of a fleet."""
     planted = PLANTED_IN_FLEET[bug]
     with planted.planted():
-        verdict = simulate("fleet", seed, stormy=not planted.is_calm, end_seconds=FLEET_END_SECONDS)
+        verdict = simulate(planted.world, seed, stormy=not planted.is_calm, end_seconds=FLEET_END_SECONDS)
     return any(problem.startswith(tuple(planted.shows)) for problem in verdict.problems)
 
 

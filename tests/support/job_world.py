@@ -17,6 +17,7 @@ from codeconvoy.schemas.job_facts import (
     JobStatus,
     JobSubmitted,
     MergeBegun,
+    Queued,
     RoundAnswered,
     TaskDelayed,
 )
@@ -223,6 +224,10 @@ class JobWorld:
             tried=tuple(Tried(strategy=strategy, reason="no") for strategy in tried),
         )
         self.say(begun)
+
+    def queues(self, task: Task, merges: int = 0) -> None:
+        """The round's proposal joins the gate's queue, after this try to merge."""
+        self.say(Queued(task_id=task.task_id, round=task.round, proposal=merges, merges=merges))
 
     def answer_voids(self) -> None:
         """`proposals` answers what the orchestrator has given up."""

@@ -88,7 +88,8 @@ class RandomWorld(JobWorld):
             case "again":
                 self.say(self.random.choice(self.log).payload)
             case "merge" if self.waiting():
-                self.merges(self.random.choice(self.waiting()), self.random.randint(1, 3))
+                wait = self.random.choice((self.merges, self.merges, self.queues))
+                wait(self.random.choice(self.waiting()), self.random.randint(1, 3))
             case "delay" if self.waiting():
                 task = self.random.choice(self.waiting())
                 begun = self.state.tasks[task.task_id].merge  # nobody has a merge that has not begun
@@ -106,7 +107,9 @@ class RandomWorld(JobWorld):
 
     def answer_somehow(self, task: Task) -> None:
         kind = self.random.choices(list(AnswerKind)[:4], (80, 8, 4, 8))[0]
-        if kind is AnswerKind.SENT_BACK:
+        if kind is AnswerKind.SENT_BACK and self.state.tasks[task.task_id].queued is not None:
+            self.answer(task, kind, check_output="failed")
+        elif kind is AnswerKind.SENT_BACK:
             self.send_back(task, "no")
         elif kind is not AnswerKind.LANDED:
             retryable, over = self.random.random() < 0.7, self.random.random() < 0.05

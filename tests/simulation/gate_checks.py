@@ -1,0 +1,63 @@
+"""The invariants of the gate, checked after every record of a simulated fleet."""
+
+from collections.abc import Iterator
+
+from codeconvoy.schemas.gate_records import Basis, CheckFailed
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed
+from codeconvoy.schemas.workspace.state import Workspace
+from tests.simulation.checks import problems
+from tests.simulation.gated_fleet import GatedFleet, failing_tests
+from tests.simulation.line import Line
+from tests.simulation.plans import WORKSPACE
+from tests.simulation.refold import records_of
+from tests.simulation.world import CODEC
+
+
+def gate_problems(fleet: GatedFleet) -> list[str]:
+    """Return all that is wrong with a gated fleet. The checks of any fleet include one answer a round."""
+    return [*problems(fleet), *(f"_gate: {problem}" for problem in dict.fromkeys(_replay(fleet)))]
+
+
+def _replay(fleet: GatedFleet) -> Iterator[str]:
+    line = Line(dict(fleet.blobs), Workspace(name=WORKSPACE))
+    originals: dict[int, Proposed] = {}
+    for raw in records_of(fleet.broker, fleet.topics.proposals):
+        record, before = CODEC.decode(raw.value, ProposalRecord), line.workspace
+        payload, verdict = record.payload, line.add(record, raw.offset)
+        yield from _green(fleet, line, before)
+        if isinstance(payload, Proposed):
+            originals[raw.offset] = payload
+            if verdict.changed and record.job_id:
+                yield from _landing(fleet, line, payload)
+        elif isinstance(payload, CheckFailed) and not verdict.is_repeat and not fleet.flakiness:
+            head = [line.contents[entry.blob] for entry in line.trees[-1].values()]
+            own = [edit.content or b"" for edit in originals[payload.proposal].edits]
+            if failing_tests(head + own) == failing_tests(head):
+                yield f"task {record.task_id} was blamed, and breaks nothing"
+    if line.workspace.gate.queue:
+        yield f"still queued: {line.workspace.gate.queue}"
+
+
+def _green(fleet: GatedFleet, line: Line, before: Workspace) -> Iterator[str]:
+    """Once `green` is set, published ≤ green ≤ head, none decreases, and the tree at `green` has passed."""
+    now, green = line.workspace, line.workspace.gate.green
+    if before.gate.green is not None and (green is None or green < before.gate.green):
+        yield f"green has gone back from {before.gate.green} to {green}"
+    if green is None:
+        return
+    published, earlier = (one.published.change if one.published else 0 for one in (now, before))
+    if not earlier <= published <= green <= now.changes:
+        yield f"published {earlier}, then {published}; green is {green}, the head {now.changes}"
+    elif line.trees[green] not in fleet.passed:
+        yield f"the tree of change {green} is green, and has never passed"
+
+
+def _landing(fleet: GatedFleet, line: Line, proposed: Proposed) -> Iterator[str]:
+    """An agent's change lands only in a batch, which has passed unless its head is red."""
+    stamp = proposed.stamp
+    if stamp is None:
+        yield f"change {line.workspace.changes} has bypassed the gate"
+    elif stamp.basis is not Basis.PASSED and not fleet.flakiness:
+        head = line.trees[stamp.head].values()
+        if not failing_tests(line.contents[entry.blob] for entry in head):
+            yield f"change {line.workspace.changes} has landed as {stamp.basis} on a green head"

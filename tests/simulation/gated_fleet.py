@@ -1,0 +1,179 @@
+"""A simulated fleet whose jobs go through the real gate. Agents err, people push, and the check is flaky.
+
+Each line of a file is a test. `broken N` fails, and so do `left N` and `right N` if a tree has both.
+"""
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from random import Random
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job_spec import Pipeline, TaskSpec
+from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.roles import CODING_AGENT
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.git.contents import changed_since
+from codeconvoy.workers.projection.protocol import Workspaces
+from codeconvoy.workers.tasks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.gate.executor import GateTasks
+from codeconvoy.workers.tasks.gate.gate import Gate
+from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.gate.search import CheckRun
+from codeconvoy.workers.tasks.git.workspace_access import PEOPLE, files_after
+from codeconvoy.workers.tasks.task_handler import Executor
+from tests.simulation.fleet import SimFleet
+from tests.simulation.loop import SimulationLoop
+from tests.simulation.plans import NEW_FILES, WORKSPACE, Plan, plan_of
+from tests.simulation.process import SimProcess
+from tests.simulation.world import CODEC, Engines
+
+
+def gated_plan_of(seed: int, *, stormy: bool = False) -> Plan:
+    """Return the seed's plan, with goals and a check in place of its jobs' files."""
+    plan, random = plan_of(seed, stormy=stormy), Random(f"gate {seed}")
+    report = "report.xml" if random.random() < 0.4 else ""
+    jobs = []
+    for job in plan.jobs:
+        goals = range(random.randrange(3, 9))
+        spec = msgspec.structs.replace(
+            job.spec,
+            files=(),
+            tasks=tuple(TaskSpec(role=random.choice(plan.editors), goal=f"goal {n}") for n in goals),
+            pipeline=Pipeline(generate=(), review=(), test=()),
+            check="make",
+            check_report=report,
+            recheck=report and "make again",
+            preflight=False,
+            task_deadline_seconds=90,
+        )
+        jobs.append(replace(job, spec=spec))
+    return replace(plan, jobs=tuple(jobs))
+
+
+def failing_tests(contents: Iterable[bytes]) -> frozenset[str]:
+    """Return the lines that fail in a tree with these files."""
+    lines = {line for content in contents for line in content.decode().splitlines()}
+    clashing = {line for line in lines if line.startswith("left") and line.replace("left", "right") in lines}
+    return frozenset(clashing | {line for line in lines if line.startswith("broken")})
+
+
+class GatedFleet(SimFleet):
+    """The fleet, and all that its checks have seen."""
+
+    def __init__(self, plan: Plan, loop: SimulationLoop, engines: Engines) -> None:
+        super().__init__(plan, loop, engines)
+        self.roles |= {name: replace(self.roles[name], provider=CODING_AGENT) for name in plan.editors}
+        self.flakiness = self.random.choice((0.0, 0.0, 0.2))
+        self.passed: list[Mapping[str, Entry]] = []
+        """The trees on which the whole check has passed."""
+
+    async def work(self) -> None:
+        """See `World`."""
+        await asyncio.gather(super().work(), self._push())
+
+    async def _push(self) -> None:
+        """Take in commits of people at any moment. Some of them break the check."""
+        producer = self.bus.producer("person")
+        for number in range(self.random.choice((0, 2, 5))):
+            await asyncio.sleep(self.random.random() * 15)
+            content = b"broken by a person\n" if self.random.random() < 0.1 else b"pushed\n"
+            edit = Edit(
+                path=f"pushed{number}", base=None, result=Entry(blob=blob_id(content)), content=content
+            )
+            pushed = Proposed(snapshot=0, edits=(edit,), commit=edit.path, terms=PEOPLE, result=Worked())
+            record = ProposalRecord(
+                workspace=WORKSPACE,
+                job_id="",
+                task_id=edit.path,
+                round=1,
+                source="git",
+                timestamp=0,
+                payload=pushed,
+            )
+            await self.write(producer, [Outgoing(self.topics.proposals, WORKSPACE, CODEC.encode(record))])
+
+    def _executor(self, process: SimProcess, parts: WorkerParts) -> Executor:
+        if process.kind in self.plan.editors:
+            paths = (*self.plan.repository["r0"], *NEW_FILES, "sub", "NEW.txt")
+            return StubCoder(parts.workspaces, self.random, paths)
+        executor = super()._executor(process, parts)
+        if process.kind != "runner":
+            return executor
+        checks = RecordedChecks(StubChecker(self, parts.workspaces), parts.writer)
+        gate = Gate(parts.files, parts.records, checks, self.random.choice((1, 1, 3)))
+        return GateTasks(gate, parts.workspaces, executor)
+
+
+@dataclass(frozen=True, slots=True)
+class StubCoder:
+    """The `Executor` of an agent that adds a line to a shared file, or to one of its own."""
+
+    workspaces: Workspaces
+    random: Random
+    paths: tuple[str, ...]
+
+    async def close(self) -> None:
+        """See `Executor`."""
+
+    async def execute(self, task: Task) -> Proposed:
+        """See `Executor`."""
+        random = self.random
+        path, read = random.sample(self.paths, 2)
+        path = path if random.random() < 0.6 else task.task_id
+        seen = await self.workspaces.snapshot(task.workspace, (path,), task.after)
+        await asyncio.sleep(random.random() * 3)
+        word = random.choices(("fine", "broken", "left", "right"), (6, 1, 1, 1))[0]
+        number = random.randrange(2 if word in ("left", "right") else 10**9)
+        file = seen.files[path]
+        lines = (file.content or b"").splitlines(keepends=True)
+        lines.insert(random.randint(0, len(lines)), f"{word} {number}\n".encode())
+        content = b"".join(lines)
+        edit = Edit(
+            path=path,
+            base=file.entry,
+            result=Entry(blob=blob_id(content)),
+            found_at=file.offset,
+            content=content,
+        )
+        return Proposed(snapshot=seen.number, edits=(edit,), reads=(read,), terms=task.terms, result=Worked())
+
+
+@dataclass(frozen=True, slots=True)
+class StubChecker:
+    """A `Checker` that reads its tree through the projection."""
+
+    fleet: GatedFleet
+    workspaces: Workspaces
+
+    async def run(self, request: CheckRequest) -> CheckRun:
+        """See `Checker`."""
+        fleet, stack, random = self.fleet, request.stack, self.fleet.random
+        changes = await self.workspaces.changes(WORKSPACE, 0, stack.head.changes)
+        if len(changes) < stack.head.changes:
+            raise Unavailable("projection", "it is being rebuilt", "Wait")
+        base = {path: Entry(blob=blob_id(text)) for path, text in fleet.plan.repository["r0"].items()}
+        edited = {**files_after(base, changes), **stack.edited(request.prefix)}
+        tree = {path: entry for path, entry in edited.items() if entry is not None}
+        landed = await self.workspaces.contents(WORKSPACE, list(changed_since({}, changes).values()))
+        blobs = {
+            **fleet.blobs,
+            **stack.blobs,
+            **{one.entry.blob: one.content or b"" for one in landed if one.entry},
+        }
+        await asyncio.sleep(random.random() * 3)
+        failed = failing_tests(blobs[entry.blob] for entry in tree.values())
+        failed |= {"flaky"} if random.random() < fleet.flakiness else set()
+        failed &= frozenset(request.tests or failed)
+        if not failed and not request.tests:
+            fleet.passed.append(tree)
+        outcome, settings = CheckOutcome.FAILED if failed else CheckOutcome.PASSED, stack.head.base.gate
+        return CheckRun(outcome, str(sorted(failed)), failed if settings and settings.check_report else None)

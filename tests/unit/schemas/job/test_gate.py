@@ -1,0 +1,85 @@
+"""A job whose proposals go through a gate."""
+
+import pytest
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.job.work_kinds import lane_of
+from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.tasks import EditWork, GateWork, ImportWork, PublishWork
+from tests.support.job_world import JobWorld, spec
+
+
+def started(goals: int = 1, *, may_use_gate: bool = True, **fields: object) -> JobWorld:
+    tasks = tuple(TaskSpec(role="coder", goal=f"goal {number}") for number in range(goals))
+    world, job = JobWorld(), spec(**{"files": (), "tasks": tasks, "check": "make", **fields})
+    world.say(JobSubmitted(spec=job, may_use_gate=may_use_gate))
+    world.answer(world.one(ImportWork)[0], result=Imported(commit="c0ffee", files=("a.py",), has_gate=True))
+    return world
+
+
+@pytest.mark.parametrize(
+    ("fields", "opens_gate", "is_gated"),
+    [
+        ({}, True, True),
+        ({"check": ""}, False, True),
+        ({"gate": False}, False, False),
+        ({"files": ("*.py",)}, False, False),
+        ({"may_use_gate": False}, False, False),
+    ],
+)
+def test_which_jobs_use_a_gate(fields, opens_gate, is_gated):
+    world = started(**fields)
+    assert (world.queue[0].work.gate is not None, world.queue[1].terms.is_gated) == (opens_gate, is_gated)
+
+
+def test_the_gate_is_asked_again_and_only_the_deadline_of_the_job_ends_the_wait() -> None:
+    world = started()
+    world.queues(world.one(EditWork)[0])
+    while world.state.ends_as is None:
+        assert not world.proposed
+        world.pass_deadline()
+    asked = [(task.role, lane_of(task)) for task in world.queue if isinstance(task.work, GateWork)]
+    assert asked == [("runner", "w")] * 5
+    world.answer_voids()
+    world.ends(JobStatus.TIMED_OUT, "waits for the gate")
+
+
+def test_repeated_facts_do_not_move_a_task_between_queue_and_merge() -> None:
+    world = started()
+    task, _ = world.one(EditWork)
+    world.merges(task, 1)
+    world.queues(task, 0)
+    assert world.state.tasks[task.task_id].status is TaskStatus.MERGING
+    world.queues(task, 2)
+    world.merges(task, 2)
+    assert world.state.tasks[task.task_id].status is TaskStatus.QUEUED
+
+
+def test_a_failed_check_costs_a_round_and_its_author_gets_the_output() -> None:
+    world = started(2, max_rounds=2)
+    world.writes(world.one(EditWork), "a.py")
+    world.publishes()
+    for _ in range(2):
+        task, work = world.one(EditWork)
+        world.queues(task)
+        world.answer(task, AnswerKind.SENT_BACK, check_output="FAILED test_a")
+    assert work.feedback[-1].endswith("FAILED test_a")
+    assert (world.state.tally.failed_checks, world.state.tally.conflicts) == (2, 0)
+    world.closes()
+    world.checks()
+    world.publishes()
+    world.ended(JobStatus.PARTIAL, "FAILED test_a")
+
+
+def test_landings_are_published_one_at_a_time() -> None:
+    world = started(4)
+    for _ in range(3):
+        world.writes(world.one(EditWork), "a.py")
+    assert world.doing() == ["EditWork", "PublishWork"]
+    world.void(world.one(PublishWork)[0], "the remote refuses")
+    assert world.one(PublishWork)[0].after == 3
+    world.publishes()
+    assert (world.doing(), world.state.ends_as) == (["EditWork"], None)

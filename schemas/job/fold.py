@@ -22,7 +22,7 @@ from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.acceptance import advance_acceptance, on_held
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_close_answered
-from codeconvoy.schemas.job.gate import check_feedback, on_queued, publish_landed
+from codeconvoy.schemas.job.gate import check_feedback, conflict_advice, on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import limit_agents
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight, on_submitted
@@ -249,7 +249,7 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
 def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     """Have the author mend a proposal that breaks the check. That costs a round."""
     step.count(failed_checks=1)
-    feedback = check_feedback(answer)
+    feedback = check_feedback(answer, is_final=not step.can_retry(state))
     if step.can_retry(state):
         step.send_again(state, feedback)
     elif state.strategy is Strategy.HUMAN and step.job.ends_as is None:
@@ -300,9 +300,9 @@ def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
         state = msgspec.structs.replace(state, after_rework=listed[1:], overtaken=overtaken)
         step.send_again(state, answer.reason + tried, Strategy.REWORK)
     elif Strategy.HUMAN in listed:
-        step.ask_person(state, answer.reason + tried)
+        step.ask_person(state, answer.reason + tried + conflict_advice(state, answer))
     else:
-        _fail(step, state, answer.reason + tried)
+        _fail(step, state, answer.reason + tried + conflict_advice(state, answer))
 
 
 def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:

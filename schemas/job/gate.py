@@ -1,13 +1,18 @@
 """A job's side of the gate: it asks for the check of each queued proposal, and publishes each landing."""
 
+import re
+
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Happening, TaskState
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
+
+_CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?: ")
 
 
 def wants_gate(spec: JobSpec) -> bool:
@@ -74,12 +79,17 @@ def _ask_gate(step: Step, queued: Queued) -> None:
     step.commands.append(Dispatch(gate_task(step.spec.workspace, step.job.job_id, queued)))
 
 
-def check_feedback(answer: Answer) -> str:
-    """Explain to an author why the gate has sent its proposal back."""
-    return (
-        f"the check fails with this change on top of snapshot {answer.change}, "
-        f"because of the change or of its combination with others:\n\n{answer.check_output}"
-    )
+def check_feedback(answer: Answer, *, is_final: bool) -> str:
+    """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
+    output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
+    return f"the check fails once this change is combined with all that has landed:\n{output}"
+
+
+def conflict_advice(state: TaskState, answer: Answer) -> str:
+    """Return a remedy if a task has run out of rounds over a changelog, which each change tends to edit."""
+    if not (state.task.terms.is_gated and _CHANGELOG.search(answer.reason)):
+        return ""
+    return "\nSet `merge=union` for the changelog in .gitattributes to keep the lines of both sides"
 
 
 def publish_landed(step: Step) -> None:

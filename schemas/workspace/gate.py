@@ -11,6 +11,7 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.gate_records import (
     CheckBegun,
     CheckEnded,
+    CheckOutcome,
     GateConfigured,
     GateRecord,
     HeadChecked,
@@ -77,10 +78,10 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
             others = (run for run in gate.running if run.step == step and run.run_id != run_id)
             begun = RunningCheck(run_id=run_id, head=head, tasks=tasks, since=timestamp, step=step)
             return replace(gate, running=(*others, begun))
-        case CheckEnded(run_id=run_id, is_flaky=is_flaky):
+        case CheckEnded(run_id=run_id, outcome=outcome, is_flaky=is_flaky):
             running = tuple(run for run in gate.running if run.run_id != run_id)
-            if running == gate.running:
-                return gate
+            if running == gate.running or outcome is CheckOutcome.CANCELLED:
+                return replace(gate, running=running)
             if is_flaky:
                 gate = replace(gate, flaky=gate.flaky + 1, flaky_tests=record.failed_tests)
             return replace(gate, running=running, runs=gate.runs + 1)

@@ -132,7 +132,7 @@ class GateState(_State, frozen=True, kw_only=True):
     """The end of that check's output."""
     running: tuple[RunningCheck, ...] = ()
     runs: int = 0
-    """The number of runs that have ended."""
+    """The number of runs that have ended with a result."""
     flaky: int = 0
     """The number of trees that have passed after failing."""
     flaky_tests: tuple[str, ...] = ()

@@ -67,14 +67,15 @@ def _landed(record: ProposalRecord, verdict: Verdict, answer: Answer, make: _Mak
     if not isinstance(proposed, Proposed):
         return
     conflict = verdict.conflict
+    merged = {*(conflict.files if conflict else ()), *(proposed.stamp.merged if proposed.stamp else ())}
     for changed in verdict.changed:
         path, was, now = changed
-        if conflict is not None and proposed.merge is not None and path in conflict.files:
+        if proposed.merge is not None and path in merged:
             resolved = ConflictResolved(
                 before=was,
                 after=now,
                 strategy=proposed.merge.strategy,
-                tried=conflict.tried,
+                tried=conflict.tried if conflict else (),
                 rules=proposed.rules,
             )
             yield make(path, EventType.CONFLICT_RESOLVED, resolved)

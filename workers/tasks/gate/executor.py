@@ -1,5 +1,6 @@
 """Does the runner's tasks that concern a gate, and passes on all others."""
 
+import asyncio
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 
@@ -45,15 +46,14 @@ class GateTasks(Executor):
 
     async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView) -> ProposalPayload | None:
         """Run a preflight. If it has passed the gate's own check, its snapshot is green."""
+        clock = asyncio.get_running_loop().time
+        begun = clock()
         made, settings = await self.runner.execute(task), head.base.gate
         assert settings is not None, "checked by the caller"
-        is_same = (work.command, work.prepare, task.directory) == (
-            head.base.check,
-            settings.prepare,
-            settings.directory,
-        )
+        ran = work.command, work.prepare, task.directory, work.check_report
+        is_same = ran == (head.base.check, settings.prepare, settings.directory, settings.check_report)
         if is_same and isinstance(made, Proposed) and isinstance(made.result, Checked) and made.result.passed:
-            await self.gate.record_head(replace(head, changes=made.snapshot), has_passed=True)
+            await self.gate.record_pass(replace(head, changes=made.snapshot), clock() - begun)
         return made
 
     async def _check(self, task: Task, head: WorkspaceView) -> Proposed:

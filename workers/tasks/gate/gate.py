@@ -83,7 +83,7 @@ class Gate:
             runs.append(await self._checks.run(request, self._step_id(head), runs))
             took = clock() - begun
         last = runs[-1]
-        await self.record_head(head, last.has_passed, last.output)
+        await self._record_head(head, last.has_passed, last.output)
         return Checked(
             snapshot=head.changes,
             passed=last.has_passed,
@@ -92,7 +92,13 @@ class Gate:
             detail=last.output,
         )
 
-    async def record_head(self, head: WorkspaceView, has_passed: bool, output: str = "") -> None:
+    async def record_pass(self, head: WorkspaceView, seconds: float) -> None:
+        """Record that a snapshot has passed a run outside the gate, which took this long."""
+        if head.name not in self._memories:
+            self._remember(head.name, CheckMemory(head.base, head.changes, slowest_pass=seconds))
+        await self._record_head(head, has_passed=True)
+
+    async def _record_head(self, head: WorkspaceView, has_passed: bool, output: str = "") -> None:
         """Record that the head is green or red, unless that is known."""
         if not (head.gate.is_green_at(head.changes) if has_passed else head.gate.red == head.changes):
             checked = HeadChecked(head=head.changes, passed=has_passed, output="" if has_passed else output)
@@ -109,7 +115,7 @@ class Gate:
             evidence = self._evidence(stack, memory)
             if (found := judge_head(evidence)) is not None and found != is_green:
                 is_green = found
-                await self.record_head(head, found, evidence.whole_runs(0)[-1].output)
+                await self._record_head(head, found, evidence.whole_runs(0)[-1].output)
             match next_move(evidence):
                 case LandBatch(size=size, basis=basis):
                     if await self._is_current(stack, size):
@@ -132,10 +138,13 @@ class Gate:
         if memory.head + len(landed) != head.changes:
             raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
         memory.move_to(stack, landed)
-        self._memories[head.name] = memory
+        self._remember(head.name, memory)
+        return memory
+
+    def _remember(self, workspace: str, memory: CheckMemory) -> None:
+        self._memories[workspace] = memory
         for oldest in list(self._memories)[:-MAX_REMEMBERED]:
             del self._memories[oldest]
-        return memory
 
     def _evidence(self, stack: Stack, memory: CheckMemory) -> Evidence:
         gate = stack.head.gate
@@ -155,14 +164,10 @@ class Gate:
         arguments = memory.arguments_for(move.tests)
 
         async def run(prefix: int) -> None:
-            request, begun = (
-                CheckRequest(
-                    stack, prefix, memory.time_limit(prefix, limit), move.tests, arguments=arguments
-                ),
-                clock(),
-            )
+            seconds, begun = memory.time_limit(prefix, limit), clock()
+            request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments)
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
-            is_cut_short = ended.outcome is CheckOutcome.TIMED_OUT and request.seconds < limit
+            is_cut_short = ended.outcome is CheckOutcome.TIMED_OUT and seconds < limit
             memory.add(prefix, replace(ended, is_cut_short=is_cut_short), clock() - begun)
 
         async def run_all() -> bool:

@@ -61,9 +61,8 @@ async def _merge_onto(stack: Stack, item: Stacked, files: FileReader, records: R
             merged = await merger.execute(_merge_task(item, strategy, moved))
         except AgentError:  # a merge worker reports the reason, if it is a conflict with the head
             continue
-        if (
-            strategy is Strategy.THREE_WAY and item.proposed.merge is not None
-        ):  # history names the harder merge
+        if strategy is Strategy.THREE_WAY and item.proposed.merge is not None:
+            # The history names the earlier merge, which may have been harder.
             merged = msgspec.structs.replace(merged, merge=item.proposed.merge)
         return await stack.push(item._replace(proposed=merged, merged=moved))
     return None

@@ -74,6 +74,14 @@ def test_a_failed_check_costs_a_round_and_its_author_gets_the_output() -> None:
     world.ended(JobStatus.PARTIAL, "FAILED test_a")
 
 
+@pytest.mark.parametrize(("path", "is_advised"), [("docs/CHANGES.rst", True), ("history.py", False)])
+def test_a_task_that_is_stuck_on_a_changelog_names_the_remedy(path: str, is_advised: bool) -> None:
+    world = started(max_rounds=1)
+    task, _ = world.one(EditWork)
+    world.send_back(task, f"{path}: both sides have changed the same lines")
+    assert ("merge=union" in world.state.tasks[task.task_id].reason) == is_advised
+
+
 def test_landings_are_published_one_at_a_time() -> None:
     world = started(4)
     for _ in range(3):

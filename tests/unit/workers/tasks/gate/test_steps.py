@@ -8,13 +8,14 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, Unavailable
-from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.events import Consistency, EventType, Strategy
 from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, GateConfigured, GateSettings
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import Close, ProposalRecord, Proposed, Terms, Void
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
 from codeconvoy.workers.bus.protocol import Record
+from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.tasks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.gate.search import CheckRun
 from codeconvoy.workers.tasks.gate.stacking import stack_queue
@@ -123,6 +124,18 @@ def test_a_stack_obeys_the_rules_of_the_fold(
     world.drain()
     assert (world.answer("second").kind, world.answer("third").kind) == (answer, AnswerKind.LANDED)
     assert world.state.green == world.snapshot
+
+
+def test_a_merge_inside_a_batch_is_an_event_of_its_file() -> None:
+    world = GateWorld({"a": LINES})
+    world.queue("first", {"a": edited(1)})
+    world.queue("second", {"a": edited(8)})
+    events = [
+        one
+        for record in batch_of(world)
+        for one in events_of(record, world.log.add(record), world.log.workspace, 0)
+    ]
+    assert [event.event_type for event in events] == [EventType.CODE_MODIFIED, EventType.CONFLICT_RESOLVED]
 
 
 def test_a_merge_frees_its_lane_once_it_is_queued() -> None:

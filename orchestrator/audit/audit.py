@@ -31,7 +31,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Entry, Event
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.job_facts import CloseAnswered, JobFact, MergeBegun, RoundAnswered
+from codeconvoy.schemas.job_facts import CloseAnswered, JobFact, MergeBegun, Queued, RoundAnswered
 from codeconvoy.schemas.proposals import IN_GIT
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.dead_letter import SKIP, all_letters, skipped_points
@@ -284,6 +284,8 @@ def answer_in(fact: JobFact) -> object | None:
             return answer.kind, answer.change
         case MergeBegun(merge=merge):
             return merge
+        case Queued(proposal=proposal):
+            return proposal
         case _:
             return None
 

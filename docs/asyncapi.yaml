@@ -522,6 +522,7 @@ components:
             $ref: '#/components/schemas/Strategy'
           default:
           - three_way
+          - structural
           - rework
           - human
         overrides:
@@ -628,6 +629,16 @@ components:
             - test.*
             - tests.*
             - conftest.py
+        check_report:
+          description: A glob of the JUnit XML files that the check writes, from `directory`. If tests fail already,
+            the gate then blames a change only for new failures.
+          type: string
+          default: ''
+        recheck:
+          description: A shell command that runs the tests in its arguments, and writes `check_report`. The gate
+            uses it to find the change that broke them.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false

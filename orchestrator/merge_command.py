@@ -15,6 +15,8 @@ from codeconvoy.workers.resolution.standalone import MergeResult, merge_files, w
 
 DESCRIPTION = """Merge one file, and refuse a result that is broken.
 
+Conflicts of git are resolved on the syntax tree where a rule allows it, as when both sides add an import.
+
 Exit status 0: merged. 1: refused, with both sides between conflict markers and the reason on stderr.
 
     convoy merge base.py ours.py theirs.py --path src/app.py > app.py
@@ -41,7 +43,8 @@ def run(arguments: Sequence[str]) -> int:
         reason = f"{error.filename} can't be read: {error.strerror}"
         raise BadInput("files", reason, "Give three files: BASE OURS THEIRS") from error
     try:
-        result = merge_files(None if str(given.base) == os.devnull else base, ours, theirs, path)
+        common = None if str(given.base) == os.devnull else base
+        result = merge_files(common, ours, theirs, path, is_checked_later=given.checked_later)
     except Unavailable as error:  # to git, each error is a conflict, and the output what is known of it
         result = MergeResult(whole_sides(ours, theirs), str(error))
     if result.refusal:
@@ -67,6 +70,9 @@ def parse(arguments: Sequence[str]) -> Namespace:
     parser.add_argument("theirs", type=Path, help="the other side")
     parser.add_argument("--path", default="", help="the file's path: its ending says how it is checked")
     parser.add_argument("--output", type=Path, help="write there instead of to stdout")
+    parser.add_argument(
+        "--checked-later", action="store_true", help="also use the rules whose result you have to test"
+    )
     return parser.parse_args(list(_with_path_joined(arguments)))
 
 

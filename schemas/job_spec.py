@@ -17,7 +17,7 @@ TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
 """Default deadlines of a round."""
 MAX_PARALLEL = 1_000
 MAX_PRIORITY = 1_000
-DEFAULT_STRATEGIES = (Strategy.THREE_WAY, Strategy.REWORK, Strategy.HUMAN)
+DEFAULT_STRATEGIES = (Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.REWORK, Strategy.HUMAN)
 TEST_GLOBS = (
     *("test/", "tests/", "__tests__/", "spec/", "testdata/"),
     *("test_*", "*_test.*", "*_spec.*", "*.test.*", "*.spec.*", "*Test.*", "*Tests.*"),

@@ -34,8 +34,6 @@ from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
 
-STRATEGIES = frozenset(Strategy) - {Strategy.STRUCTURAL}
-"""Ways to resolve a conflict that a job may name."""
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
 """What may settle a conflict for which no person came."""
 DECISIVE = DEFAULTS | {Strategy.HUMAN}
@@ -299,18 +297,12 @@ def _can_do(role: Role, kind: RoleKind) -> bool:
 def _strategies(spec: JobSpec) -> Iterator[BadInput]:
     lists = [("strategies", spec.strategies)]
     lists += [(f"overrides[{i}].strategies", o.strategies) for i, o in enumerate(spec.overrides)]
-    usable = sorted(STRATEGIES)
+    usable = sorted(Strategy)
     for field, strategies in lists:
         if not strategies:
             yield BadInput(field, "it is empty", f"Use some of: {', '.join(usable)}")
         for i, strategy in enumerate(strategies):
-            if strategy not in usable:
-                yield BadInput(
-                    f"{field}[{i}]",
-                    f"unknown strategy {str(strategy)!r}",
-                    f"Use some of: {', '.join(usable)}",
-                )
-            elif strategy in strategies[:i]:
+            if strategy in strategies[:i]:
                 yield BadInput(
                     f"{field}[{i}]", f"{str(strategy)!r} is listed twice", "Name each strategy once"
                 )

@@ -16,4 +16,6 @@ def must_hold(workspace: Workspace, proposed: Proposed) -> bool:
 
 def keeps_approval(proposed: Proposed) -> bool:
     """Return whether a proposal is unmerged, or was merged by rules that need no judgement."""
-    return proposed.merge is None or proposed.merge.strategy is Strategy.THREE_WAY
+    if proposed.merge is None or proposed.merge.strategy is Strategy.THREE_WAY:
+        return True
+    return proposed.merge.strategy is Strategy.STRUCTURAL and not proposed.needs_check

@@ -11,7 +11,14 @@ from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.resolution.standalone import MergeResult, mark_conflicts, merge_files
-from codeconvoy.workers.resolution.three_way import Clash, MergedTree, merge_trees, needed_contents, unite
+from codeconvoy.workers.resolution.three_way import (
+    Clash,
+    MergedTree,
+    merge_by_structure,
+    merge_trees,
+    needed_contents,
+    unite,
+)
 from codeconvoy.workers.resolution.validate import objections
 
 YOURS, OTHERS = "yours", "others"
@@ -85,7 +92,7 @@ def plan_move(
 
     tree = merge_trees(base, others, mine, {blob: read(blob) for blob in needed_contents(base, others, mine)})
     if tree.clashes:
-        tree = _unite(tree, new)
+        tree = merge_by_structure(_unite(tree, new))
     move, wanted = Move(new, unlisted), dict(tree.files)
     for file in tree.merged:
         move.merged.append(file.path)

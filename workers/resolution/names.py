@@ -59,6 +59,11 @@ def names_in(path: str, content: bytes) -> frozenset[str]:
     return frozenset(name.label for name in _found(read, content))
 
 
+def format_of(path: str) -> str:
+    """Return the language or data format of a file; empty if it is unknown."""
+    return _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))[1]
+
+
 def compiled_language(path: str) -> str:
     """The language of a program whose names a compiler looks up; empty for all others. Python has ruff."""
     module, name = _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))

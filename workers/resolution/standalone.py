@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.resolution.sides import Sides
-from codeconvoy.workers.resolution.text_merge import LABELS, mark_text
+from codeconvoy.workers.resolution.text_merge import LABELS, conflict_reason, mark_text
 from codeconvoy.workers.resolution.validate import objections
 
 
@@ -20,34 +20,47 @@ class MergeResult(NamedTuple):
     """Why it is not merged; empty if it is."""
 
 
-def merge_files(base: bytes | None, ours: bytes, theirs: bytes, path: str) -> MergeResult:
-    """Merge two versions of a file.
+def merge_files(
+    base: bytes | None, ours: bytes, theirs: bytes, path: str, *, is_checked_later: bool = False
+) -> MergeResult:
+    """Merge two versions of a file: by lines, and by structure if those conflict.
 
     Args:
         base: what both sides started from; None if each created the file.
         ours: one side.
         theirs: the other side.
         path: its suffix says how the merged file is checked.
+        is_checked_later: also use the rules whose result needs the project's tests.
 
     Raises:
         Unavailable: git is not installed, or was killed.
     """
-    marked = mark_text(Sides(base, ours, theirs))
+    sides = Sides(base, ours, theirs)
+    marked = mark_text(sides)
     if marked is None:
         return MergeResult(ours, "both sides changed a binary file")
     merged, conflicts = marked
-    if conflicts:
-        how = "created it" if base is None else "changed the same or adjacent lines"
-        return MergeResult(merged, f"both sides {how}")
     try:
-        against = objections(path, merged, Sides(base, ours, theirs))
+        if conflicts:
+            return _by_structure(path, sides, merged, is_checked_later=is_checked_later)
+        against = objections(path, merged, sides)
     except Unavailable as missing:
         against = (f"it can't be checked: {missing}",)
     except Exception as error:  # noqa: BLE001 - it is the reason of the refusal. Else git would keep ours alone
         against = (f"it can't be checked: {type(error).__name__}: {error}",)
     if against:
-        return MergeResult(mark_conflicts(None, ours, theirs), "; ".join(against))
+        return MergeResult(merged if conflicts else mark_conflicts(None, ours, theirs), "; ".join(against))
     return MergeResult(merged)
+
+
+def _by_structure(path: str, sides: Sides, marked: bytes, *, is_checked_later: bool) -> MergeResult:
+    from codeconvoy.workers.resolution.structural.files import merge_structure
+    from codeconvoy.workers.resolution.structural.items import Unmergeable
+
+    try:
+        return MergeResult(merge_structure(path, sides, is_checked_later=is_checked_later).content)
+    except Unmergeable as refused:
+        return MergeResult(marked, refused.added_to(conflict_reason(path, sides)))
 
 
 def mark_conflicts(base: bytes | None, ours: bytes, theirs: bytes, labels: tuple[str, str] = LABELS) -> bytes:

@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.resolution.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.resolution.sides import Sides
 
 LABELS = ("ours", "theirs")
@@ -34,6 +35,13 @@ def merge_text(sides: Sides, style: Style = "") -> bytes | None:
         return sides.ours if sides.base == sides.theirs else sides.theirs
     marked = mark_text(sides, style)
     return None if marked is None or marked.conflicts else marked.content
+
+
+def conflict_reason(path: str, sides: Sides) -> str:
+    """Return what people and agents are told about a text that git can't merge."""
+    if is_lock_file(path):
+        return f"both sides changed a lock file: {REGENERATE}"
+    return "both sides created it" if sides.base is None else "both sides changed the same or adjacent lines"
 
 
 def mark_text(sides: Sides, style: Style = "", labels: tuple[str, str] = LABELS) -> MarkedText | None:

@@ -4,14 +4,14 @@ Whole trees and not files, so that an edit follows a file that was renamed meanw
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.resolution.object_store import ObjectStore, Tree, entry_of, object_store
 from codeconvoy.workers.resolution.regions import BINARY_PROBE
 from codeconvoy.workers.resolution.sides import Sides
-from codeconvoy.workers.resolution.text_merge import merge_text
+from codeconvoy.workers.resolution.text_merge import conflict_reason, merge_text
 
 _TEXT = frozenset({Mode.FILE, Mode.EXECUTABLE})
 """Modes of files that have lines. That of a symlink is its destination, and a submodule has no content."""
@@ -46,6 +46,8 @@ class MergedTree:
     merged: tuple[MergedFile, ...]
     """Those with a content that no side had."""
     clashes: tuple[Clash, ...]
+    rules: tuple[str, ...] = ()
+    """The rules that `merge_by_structure` has used."""
 
 
 def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, bytes]) -> MergedTree:
@@ -100,6 +102,28 @@ def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
     return MergedTree(files, tuple(merged), tuple(clashes))
 
 
+def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> MergedTree:
+    """Resolve the clashes for which there are rules. `is_checked_later` allows those that need a check."""
+    # Most processes never meet a conflict, and so need no parser.
+    from codeconvoy.workers.resolution.structural.files import merge_structure
+    from codeconvoy.workers.resolution.structural.items import Unmergeable
+
+    files, merged, clashes, rules = dict(tree.files), list(tree.merged), [], set(tree.rules)
+    for clash in tree.clashes:
+        if clash.sides is None:
+            clashes.append(clash)
+            continue
+        try:
+            content, used = merge_structure(clash.path, clash.sides, is_checked_later=is_checked_later)
+        except Unmergeable as refused:
+            clashes.append(replace(clash, reason=refused.added_to(clash.reason)))
+            continue
+        files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
+        merged.append(MergedFile(clash.path, content, clash.sides))
+        rules.update(used)
+    return MergedTree(files, tuple(merged), tuple(clashes), tuple(sorted(rules)))
+
+
 def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
     """The blobs whose contents a merge looks into: of files that both sides changed, and of those that a side
     has deleted or added, which may be renames."""
@@ -145,7 +169,7 @@ class _Sides:
         if len(modes) > 1 or not are_texts:
             return Clash(path, "both sides made it another kind of file, or link")
         sides = self.contents(path)
-        how = "created it" if base is None else "changed the same or adjacent lines"
+        reason = conflict_reason(path, sides)
         if any(b"\0" in (side or b"")[:BINARY_PROBE] for side in sides):
-            how = "changed a binary file"
-        return Clash(path, f"both sides {how}", sides, modes.pop())
+            reason = "both sides changed a binary file"
+        return Clash(path, reason, sides, modes.pop())

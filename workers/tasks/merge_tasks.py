@@ -1,7 +1,7 @@
 """Merges a proposal with what has landed since its snapshot: tasks of the role `merge`, and of mergers.
 
-git merges the trees. With the strategy `semantic` an agent merges the regions that git could not. A merge is
-never trusted because it is clean: see `validate`.
+git merges the trees. What it could not merge is left to rules on syntax trees (`structural`), or to an agent
+(`semantic`). A merge is never trusted because it is clean: see `validate`.
 """
 
 import asyncio
@@ -22,7 +22,14 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.projection.protocol import Change, Records, SeenFile, Snapshot
 from codeconvoy.workers.resolution.partial_merge import partial_merge
-from codeconvoy.workers.resolution.three_way import Clash, MergedFile, MergedTree, merge_trees, unite
+from codeconvoy.workers.resolution.three_way import (
+    Clash,
+    MergedFile,
+    MergedTree,
+    merge_by_structure,
+    merge_trees,
+    unite,
+)
 from codeconvoy.workers.resolution.validate import objections
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merge_sides import MergeSides, read_sides
@@ -62,13 +69,19 @@ class MergeTasks(Executor):
         usage = proposed.usage
         if merged.clashes:
             merged = await self._unite(task.workspace, merged)
+        if merged.clashes and work.merge.strategy is Strategy.STRUCTURAL:
+            merged = await asyncio.to_thread(
+                merge_by_structure, merged, is_checked_later=proposed.terms.is_gated
+            )
         if merged.clashes:
             if work.merge.strategy is not Strategy.SEMANTIC or self._agent is None:
                 raise AgentError("; ".join(f"{clash.path}: {clash.reason}" for clash in merged.clashes))
             merged, usage = await self._ask(self._agent, task, proposed, sides, merged)
         await asyncio.to_thread(_check, merged.merged)
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
-        return msgspec.structs.replace(proposed, edits=edits, merge=work.merge, usage=usage)
+        # A queued proposal is merged again, and still needs the check that its first merge needed.
+        rules = tuple(sorted({*proposed.rules, *merged.rules}))
+        return msgspec.structs.replace(proposed, edits=edits, merge=work.merge, usage=usage, rules=rules)
 
     async def _unite(self, workspace: str, merged: MergedTree) -> MergedTree:
         """Merge files by `merge=union`, if the workspace's `.gitattributes` say so."""

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.workers.resolution.lock_files import REGENERATE, is_lock_file
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"
@@ -94,10 +95,12 @@ def _news(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> Sequence[
 
 def conflict_message(conflicts: Mapping[str, str]) -> str:
     """Files that both sides have changed, and that can't be merged."""
+    locks = tuple(filter(is_lock_file, conflicts))
+    advice = f" Don't merge {listed(locks)} by hand: {REGENERATE}." if locks else ""
     return (
         f"These files hold conflicts, marked as git does: {listed(tuple(conflicts))}. Resolve them so that "
         "the intent of both sides is kept, and leave no marker. A file without markers is binary, or "
-        "one side has deleted it: decide what becomes of it."
+        f"one side has deleted it: decide what becomes of it.{advice}"
     )
 
 

@@ -1,0 +1,15 @@
+"""Recognises the lock files of package managers. A merge of two need not be a set of versions that works."""
+
+import re
+
+REGENERATE = "take one side, and generate it again with the package manager"
+
+_LOCK_FILE = re.compile(
+    r"(?:\.lock(?:b|file)?|[.-]lock\.(?:json|ya?ml|toml|hcl)|shrinkwrap\.(?:json|yaml)"
+    r"|(?:^|/)(?:go(?:\.work)?\.sum|pylock(?:\.[^./]+)?\.toml|Package\.resolved))$"
+)
+
+
+def is_lock_file(path: str) -> bool:
+    """Whether a package manager writes this file."""
+    return bool(_LOCK_FILE.search(path))

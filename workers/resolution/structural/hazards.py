@@ -1,0 +1,171 @@
+"""Finds edits that fit together as text, but change each other's meaning. Each check raises `Unmergeable`."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from tree_sitter import Node
+
+from codeconvoy.workers.resolution.structural.classify import ancestors, class_header, core, field, target
+from codeconvoy.workers.resolution.structural.items import (
+    OURS,
+    THEIRS,
+    Item,
+    Kind,
+    Listing,
+    Slot,
+    Unmergeable,
+    count_words,
+)
+from codeconvoy.workers.resolution.structural.languages import Syntax
+from codeconvoy.workers.resolution.structural.matching import similarity
+
+_EXIT = re.compile(r"(?:return|break|continue|goto)_(?:statement|expression)")
+_MEMBER = re.compile(rb"\b(?:def |fn |self\.|this\.)(\w+)")
+
+
+def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item]) -> None:
+    """Refuse two insertions at one place if one of them skips the other, or assigns what the other uses."""
+    shared = {item.content for item in ours} & {item.content for item in theirs}
+    runs = [
+        [item for item in run if item.kind in (Kind.STATEMENT, Kind.FIELD) and item.content not in shared]
+        for run in (ours, theirs)
+    ]
+    for one, other in (runs, runs[::-1]) if all(runs) else ():
+        nodes = list(_walk(syntax, (item.node for item in one)))
+        raises = any(item.type in ("raise_statement", "throw_statement") for item in one)
+        if raises or any(_EXIT.fullmatch(node.type) for node in nodes):
+            raise Unmergeable(f"one side adds an exit that could skip {other[0]}")
+        used = {node.text for node in _walk(syntax, (item.node for item in other)) if not _is_label(node)}
+        if names := _assignments(syntax, nodes).keys() & used:
+            raise Unmergeable(f"both sides add code that depends on {_shown(min(names))}")
+
+
+def check_variables(syntax: Syntax, functions: Sequence[Node]) -> None:
+    """Refuse a function in which both sides introduce one variable with different values."""
+    base, ours, theirs = (_assignments(syntax, _walk(syntax, node.children)) for node in functions)
+    for name in sorted((ours.keys() & theirs.keys()) - base.keys()):
+        if ours[name] != theirs[name]:
+            raise Unmergeable(f"both sides add the variable {_shown(name)}")
+
+
+def check_values(syntax: Syntax, parent: Node, slots: Sequence[Slot]) -> None:
+    """Refuse an enumeration to which both sides add the same value under different names."""
+    is_enum = parent.type.startswith(("enum_", "const_")) or re.search(
+        rb"Enum|Flag|Choices", class_header(parent)
+    )
+    sides: dict[bytes, bool] = {}
+    for slot in slots:
+        item = slot.item
+        if (slot.ours and slot.theirs) or not item.node or item.kind not in (Kind.FIELD, Kind.PARAMETER):
+            continue
+        value = field(core(syntax, item.node), "value", "right", "arguments")
+        counts = value and not value.endswith(b"auto()") if is_enum else _continues_series(item, value, slots)
+        if counts and sides.setdefault(value, bool(slot.ours)) != bool(slot.ours):
+            raise Unmergeable(f"both sides give the value {_shown(value)} to a new name")
+
+
+def check_callers(parents: Sequence[Node], versions: Sequence[Listing], slots: Sequence[Slot]) -> None:
+    """Refuse to shift a new parameter that its side passes by position in this file."""
+    kinds = (Kind.PARAMETER, Kind.POSITIONAL)
+    merged = [slot for slot in slots if slot.item.kind in kinds]
+    for side in (OURS, THEIRS):
+        own = [item for item in versions[side].items if item.kind in kinds]
+        for position, slot in enumerate(merged):
+            item = slot[side]
+            if not slot.base and item and item.kind is Kind.PARAMETER and own.index(item) != position:
+                before = own.index(item) - (own[0].text in (b"self", b"cls"))
+                if any(count > before for count in _argument_counts(parents[side])):
+                    raise Unmergeable(f"a call passes {item} by a position that the merge would change")
+                break
+
+
+def check_not_wrapped(base: Item, side: Item) -> None:
+    """Refuse a node that a side has put into a new one of its type, as `f(a)` into `g(f(a))`."""
+    pending = list(side.node.named_children) if side.node else []
+    while pending:
+        node = pending.pop()
+        if 2 * (node.end_byte - node.start_byte) < len(base.text):
+            continue
+        pending += node.named_children
+        text = node.text or b""
+        # What the base contains already begins with another line.
+        is_old = text.partition(b"\n")[0] in base.text[1:] or (text != base.text and text in base.text)
+        if (
+            node.type == base.type
+            and not is_old
+            and similarity(base.words, count_words(text)) > similarity(base.words, side.words)
+        ):
+            raise Unmergeable(f"one side wraps {base}, and the other changes it")
+
+
+def check_members(sources: Sequence[bytes], merged: bytes) -> None:
+    """Refuse a use of a method or attribute that one side has removed or renamed. Linters don't see those."""
+    used = set(_MEMBER.findall(sources[0])) & set(re.findall(rb"\b(?:self|this)\.(\w+)", merged))
+    for side in sources[1:]:
+        if gone := used - count_words(side).keys():
+            raise Unmergeable(f"one side removes {_shown(min(gone))}, and the other uses it")
+
+
+def _walk(syntax: Syntax, roots: Iterable[Node | None]) -> Iterator[Node]:
+    """Yield the nodes that run with these, which excludes the bodies of inner functions."""
+    pending = list(filter(None, roots))
+    while pending:
+        yield (node := pending.pop())
+        if node.type not in syntax.functions:
+            pending += node.named_children
+
+
+def _is_label(node: Node) -> bool:
+    """Whether a node is the name of an attribute or a keyword, and so no variable."""
+    previous, parent = node.prev_sibling, node.parent
+    return previous.type == "." if previous else bool(parent and parent.type == "keyword_argument")
+
+
+def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes | None]]:
+    """Return the assignments among some nodes, by the variable that they set."""
+    found: dict[bytes, set[bytes | None]] = {}
+    for node in nodes:
+        if node.type in syntax.assignments:
+            names = target(node)
+            if names.startswith((b"(", b"[", b"{")):
+                names = names[1:-1]
+            for name in {name.strip() for name in names.split(b",")} - {b"", b"_"}:
+                found.setdefault(name, set()).add(node.text)
+    return found
+
+
+def _continues_series(item: Item, value: bytes, slots: Sequence[Slot]) -> bool:
+    """Whether a constant has the number after that of an old one, as in an enumeration without a type."""
+    if not (item.name.isupper() and value.isdigit() and len(value) < 20):
+        return False
+    previous = b"=%d" % (int(value) - 1)
+    return any(
+        one.base.name.isupper() and one.base.compact.rstrip(b";").endswith(previous)
+        for one in slots
+        if one.base
+    )
+
+
+def _argument_counts(parameters: Node) -> Iterator[int]:
+    """Yield the number of positional arguments of each call to the owner of some parameters."""
+    around = [parameters, *ancestors(parameters)]
+    names = (field(node, "name") for node in around)
+    name = next((name for name in names if name not in (b"", b"__init__", b"constructor")), b"")
+    root = around[-1]
+    for call in re.finditer(rb"\b%s\(" % re.escape(name), root.text or b"") if name else ():
+        end = root.start_byte + call.end()
+        node = root.named_descendant_for_byte_range(end - 1, end)
+        if (
+            node
+            and node.type.startswith("argument")
+            and node.parent
+            and node.parent.type != "class_definition"
+        ):
+            yield sum(
+                one.type not in ("keyword_argument", "dictionary_splat", "comment")
+                for one in node.named_children
+            )
+
+
+def _shown(name: bytes) -> str:
+    return repr(name[:60].decode(errors="replace"))

@@ -1,0 +1,153 @@
+"""Names the rule that allows each pair of edits in one list, or refuses the pair.
+
+Edits with an unchanged line between them need no rule, since git would merge them too.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import product
+from typing import NamedTuple
+
+from codeconvoy.schemas.merge_rules import MergeRule
+from codeconvoy.workers.resolution.structural.hazards import check_independent
+from codeconvoy.workers.resolution.structural.items import Item, Kind, Listing, Unmergeable
+from codeconvoy.workers.resolution.structural.languages import Syntax
+from codeconvoy.workers.resolution.structural.matching import Hunk, Matching
+from codeconvoy.workers.resolution.structural.sequences import are_equal
+from codeconvoy.workers.resolution.structural.syntax import ATTRIBUTE, is_reformatted
+
+_INSERTING = {
+    Kind.IMPORT: MergeRule.IMPORTS,
+    Kind.DEFINITION: MergeRule.DEFINITIONS,
+    Kind.FIELD: MergeRule.FIELDS,
+    Kind.KEYWORD: MergeRule.KEYWORDS,
+    Kind.ENTRY: MergeRule.ENTRIES,
+    Kind.PROSE: MergeRule.PROSE,
+    Kind.PARAMETER: MergeRule.PARAMETERS,
+    Kind.STATEMENT: MergeRule.STATEMENTS,
+    Kind.ELEMENT: MergeRule.ELEMENTS,
+    Kind.POSITIONAL: MergeRule.PARTS,
+    Kind.PART: MergeRule.PARTS,
+}
+_SELF_CONTAINED = frozenset({Kind.IMPORT, Kind.DEFINITION, Kind.ENTRY, Kind.PROSE})
+"""The meaning of these does not depend on the line next to them."""
+
+
+class _Edit(NamedTuple):
+    """One side's change of the base's lines from `first` to before `last`."""
+
+    first: int
+    last: int
+    kinds: frozenset[Kind]
+    """Empty if only the layout has changed."""
+    hunk: Hunk
+    is_in_place: bool = False
+
+    @property
+    def is_insertion(self) -> bool:
+        return self.hunk.start == self.hunk.end
+
+
+def rules_for(syntax: Syntax, base: Listing, ours: Matching, theirs: Matching) -> Iterator[MergeRule]:
+    """Yield the rules that the merge of a list needs, apart from those within its items.
+
+    Raises:
+        Unmergeable: no rule allows a pair of edits.
+    """
+    _check_deletions(syntax, base.items, ours, theirs)
+    _check_positions(base.items, ours, theirs)
+    if all(any(item.kind is Kind.PARAMETER for item in side.added) for side in (ours, theirs)):
+        yield MergeRule.PARAMETERS
+    for one, other in product(_edits(syntax, base, ours), _edits(syntax, base, theirs)):
+        if one.hunk.start == other.hunk.start and one.hunk.end == other.hunk.end:
+            if one.is_in_place or other.is_in_place or are_equal(one.hunk.items, other.hunk.items):
+                continue
+            yield from _insertion_rules(syntax, one.hunk.items, other.hunk.items)
+        elif one.first <= other.last and other.first <= one.last:
+            yield from _touching_rules(one, other)
+
+
+def _insertion_rules(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item]) -> Iterator[MergeRule]:
+    for item in (*ours, *theirs):
+        falls_through = item.kind is Kind.ELEMENT and item.text.endswith(b":")
+        if item.kind is Kind.PART or falls_through:
+            raise Unmergeable(f"both sides add something at the place of {item}")
+    if (
+        all(run and run[0].kind is Kind.PROSE and run[0].node for run in (ours, theirs))
+        and ours[0].text != theirs[0].text
+    ):
+        raise Unmergeable("both sides add a docstring")
+    check_independent(syntax, ours, theirs)
+    yield from (_INSERTING[item.kind] for item in (*ours, *theirs))
+
+
+def _touching_rules(one: _Edit, other: _Edit) -> set[MergeRule]:
+    for edit in sorted((one, other), key=lambda edit: len(edit.kinds)):
+        if edit.kinds <= _SELF_CONTAINED:
+            return {_INSERTING[kind] for kind in edit.kinds} or {MergeRule.LAYOUT}
+    kinds = (one.kinds | other.kinds) - _SELF_CONTAINED
+    if kinds <= {Kind.FIELD, Kind.KEYWORD} and (one.is_insertion or other.is_insertion):
+        return {_INSERTING[kind] for kind in kinds}
+    return {MergeRule.NEIGHBOURS if kinds & {Kind.STATEMENT, Kind.FIELD, Kind.ELEMENT} else MergeRule.PARTS}
+
+
+def _check_deletions(syntax: Syntax, base: Sequence[Item], ours: Matching, theirs: Matching) -> None:
+    for index in sorted(ours.kept.keys() ^ theirs.kept.keys()):
+        if _changed_kinds(syntax, base[index], ours.kept.get(index) or theirs.kept[index]):
+            raise Unmergeable(f"one side removes or replaces {base[index]}, and the other changes it")
+
+
+def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> None:
+    """Refuse values whose meaning is their position, if both sides shift them."""
+
+    def count(items: Sequence[Item]) -> int:
+        return sum(item.kind is Kind.POSITIONAL for item in items)
+
+    one, other = (
+        [
+            (start, [item.compact for item in items if item.kind is Kind.POSITIONAL])
+            for start, end, items in side.hunks
+            if count(items) != count(base[start:end])
+        ]
+        for side in (ours, theirs)
+    )
+    if one and other and one != other:
+        raise Unmergeable("both sides add or remove positional values, so their order would be a guess")
+    # In `"-a", "1"` and `"-b", "1"`, the common element is no repetition.
+    first, second = (
+        {item.compact for item in side.added if item.kind is Kind.ELEMENT} for side in (ours, theirs)
+    )
+    if first & second and first - second and second - first:
+        raise Unmergeable("both sides add elements to a list, and only some are the same")
+
+
+def _changed_kinds(syntax: Syntax, old: Item, new: Item) -> frozenset[Kind]:
+    if not is_reformatted(syntax, old, new):
+        return frozenset({old.kind})
+    if (old.comments + old.tail).split() == (new.comments + new.tail).split():
+        return frozenset()
+    return frozenset({old.kind if ATTRIBUTE.search(old.comments + new.comments) else Kind.PROSE})
+
+
+def _edits(syntax: Syntax, base: Listing, side: Matching) -> Iterator[_Edit]:
+    starts, ends = [], [0]
+    for item in base.items:
+        starts.append(ends[-1] + item.gap.count(b"\n"))
+        ends.append(starts[-1] + item.content.count(b"\n"))
+    starts.append(ends[-1] + 1)
+    for hunk in side.hunks:
+        kinds = frozenset(item.kind for item in (*base.items[hunk.start : hunk.end], *hunk.items))
+        # The blank lines around a hunk count as its own.
+        first, last = min(ends[hunk.start] + 1, starts[hunk.start]), max(ends[hunk.end] + 1, starts[hunk.end])
+        yield _Edit(first, last, kinds, hunk)
+    for index, new in side.kept.items():
+        if (old := base.items[index]).content != new.content:
+            before, after = old.content.split(b"\n"), new.content.split(b"\n")
+            first = starts[index] + _common_lines(before, after)
+            last = ends[index + 1] + 1 - _common_lines(before[::-1], after[::-1])
+            kinds = _changed_kinds(syntax, old, new)
+            yield _Edit(min(first, last), max(first, last), kinds, Hunk(index, index + 1, [new]), True)
+
+
+def _common_lines(one: Sequence[bytes], other: Sequence[bytes]) -> int:
+    differing = (count for count, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
+    return next(differing, min(len(one), len(other)))

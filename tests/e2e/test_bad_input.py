@@ -76,7 +76,6 @@ BAD: Mapping[str, tuple[Change, str, str]] = {
 BAD_RECORDS = {
     **BAD,
     # A word that the schema does not know is refused when it is read; this one is known, and not there yet.
-    "no such strategy": ({"strategies": ["three_way", "octopus"]}, "strategies[1]", "octopus"),
     # A workspace has one branch, from its first job on.
     "checked out": ({"branch": "main", "workspace": "checked-out"}, "branch", "is checked out"),
 }

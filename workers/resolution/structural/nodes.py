@@ -1,6 +1,7 @@
 """Merges three syntax trees, from the root down to the nodes that only one side has changed."""
 
 import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -120,8 +121,8 @@ class TreeMerge:
             raise Unmergeable(
                 f"the conflict is deeper than {MAX_DEPTH} levels, or spans over {MAX_NODES} nodes"
             )
-        if self._suits_git(base) and (merged := merge_text(Sides(*(text + b"\n" for text in texts)))):
-            return merged[:-1]
+        if self._suits_git(base) and (merged := _merge_lines(texts)):
+            return merged
         if base.node is None:
             return self._merge_comments(texts, items)
         if base.kind is Kind.PROSE:
@@ -201,3 +202,11 @@ class TreeMerge:
         return self._newline + re.sub(
             rb"\S", b" ", source[source.rfind(b"\n", 0, item.start) + 1 : item.start]
         )
+
+
+def _merge_lines(texts: Sequence[bytes]) -> bytes:
+    """Return git's merge of a node. Empty if it conflicts, or repeats a line that both sides have added."""
+    merged = (merge_text(Sides(*(text + b"\n" for text in texts))) or b"")[:-1]
+    base, ours, theirs, result = (Counter(text.splitlines()) for text in (*texts, merged))
+    repeated = (result - (ours | theirs)).keys() - base.keys()
+    return b"" if any(re.search(rb"\w", line) for line in repeated if line in ours) else merged

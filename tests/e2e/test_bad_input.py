@@ -74,8 +74,8 @@ BAD: Mapping[str, tuple[Change, str, str]] = {
 }
 """What is changed in a good job, the field that is named, and what is said of it."""
 BAD_RECORDS = {
-    **BAD,
-    # A word that the schema does not know is refused when it is read; this one is known, and not there yet.
+    # No record can hold a strategy that the schema does not know.
+    **{name: case for name, case in BAD.items() if name != "no such strategy"},
     # A workspace has one branch, from its first job on.
     "checked out": ({"branch": "main", "workspace": "checked-out"}, "branch", "is checked out"),
 }

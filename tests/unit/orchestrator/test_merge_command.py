@@ -35,7 +35,13 @@ def test_what_does_not_merge(tmp_path: Path) -> None:
     code, out, err = merge(tmp_path, BASE, ours, theirs)
     assert code == 1
     assert out.count(b"<<<<<<<") == out.count(b">>>>>>>") == 1
-    assert err == "a.py: both sides changed the same or adjacent lines\n"
+    assert err == "a.py: both sides changed the same or adjacent lines: both sides change '1'\n"
+
+
+def test_a_rule_that_needs_a_check_has_to_be_allowed(tmp_path: Path) -> None:
+    sides = (b"def f(a): ...\n", b"def f(a, x=0): ...\n", b"def f(a, y=0): ...\n")
+    assert merge(tmp_path, *sides)[0] == 1
+    assert merge(tmp_path, *sides, "--checked-later") == (0, b"def f(a, x=0, y=0): ...\n", "")
 
 
 def test_a_clean_merge_that_is_broken_is_refused(tmp_path: Path) -> None:

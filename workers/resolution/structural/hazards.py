@@ -10,8 +10,8 @@ from codeconvoy.workers.resolution.structural.items import (
     OURS,
     THEIRS,
     Item,
-    Kind,
-    Listing,
+    ItemKind,
+    ItemList,
     Slot,
     Unmergeable,
     count_words,
@@ -27,7 +27,11 @@ def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Ite
     """Refuse two insertions at one place if one of them skips the other, or assigns what the other uses."""
     shared = {item.content for item in ours} & {item.content for item in theirs}
     runs = [
-        [item for item in run if item.kind in (Kind.STATEMENT, Kind.FIELD) and item.content not in shared]
+        [
+            item
+            for item in run
+            if item.kind in (ItemKind.STATEMENT, ItemKind.FIELD) and item.content not in shared
+        ]
         for run in (ours, theirs)
     ]
     for one, other in (runs, runs[::-1]) if all(runs) else ():
@@ -56,7 +60,11 @@ def check_values(syntax: Syntax, parent: Node, slots: Sequence[Slot]) -> None:
     sides: dict[bytes, bool] = {}
     for slot in slots:
         item = slot.item
-        if (slot.ours and slot.theirs) or not item.node or item.kind not in (Kind.FIELD, Kind.PARAMETER):
+        if (
+            (slot.ours and slot.theirs)
+            or not item.node
+            or item.kind not in (ItemKind.FIELD, ItemKind.PARAMETER)
+        ):
             continue
         value = field(core(syntax, item.node), "value", "right", "arguments")
         counts = value and not value.endswith(b"auto()") if is_enum else _continues_series(item, value, slots)
@@ -64,15 +72,15 @@ def check_values(syntax: Syntax, parent: Node, slots: Sequence[Slot]) -> None:
             raise Unmergeable(f"both sides give the value {_shown(value)} to a new name")
 
 
-def check_callers(parents: Sequence[Node], versions: Sequence[Listing], slots: Sequence[Slot]) -> None:
+def check_callers(parents: Sequence[Node], versions: Sequence[ItemList], slots: Sequence[Slot]) -> None:
     """Refuse to shift a new parameter that its side passes by position in this file."""
-    kinds = (Kind.PARAMETER, Kind.POSITIONAL)
+    kinds = (ItemKind.PARAMETER, ItemKind.POSITIONAL)
     merged = [slot for slot in slots if slot.item.kind in kinds]
     for side in (OURS, THEIRS):
         own = [item for item in versions[side].items if item.kind in kinds]
         for position, slot in enumerate(merged):
             item = slot[side]
-            if not slot.base and item and item.kind is Kind.PARAMETER and own.index(item) != position:
+            if not slot.base and item and item.kind is ItemKind.PARAMETER and own.index(item) != position:
                 before = own.index(item) - (own[0].text in (b"self", b"cls"))
                 if any(count > before for count in _argument_counts(parents[side])):
                     raise Unmergeable(f"a call passes {item} by a position that the merge would change")

@@ -20,7 +20,7 @@ class Unmergeable(Exception):
         return f"{reason}: {self}" if self.args else reason
 
 
-class Kind(Enum):
+class ItemKind(Enum):
     """What an item is to the rules."""
 
     IMPORT = auto()
@@ -42,7 +42,7 @@ class Kind(Enum):
 class Item:
     """One unit in one version of a file. Its bytes are `gap`, `comments`, `text`, `separator` and `tail`."""
 
-    kind: Kind
+    kind: ItemKind
     gap: bytes
     text: bytes
     start: int
@@ -96,7 +96,7 @@ class Slot(NamedTuple):
         return item
 
 
-class Listing(NamedTuple):
+class ItemList(NamedTuple):
     """The items of one version of a node, and the text around them, such as brackets."""
 
     head: bytes

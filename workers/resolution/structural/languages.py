@@ -6,18 +6,18 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from codeconvoy.workers.resolution.grammars import GRAMMARS
-from codeconvoy.workers.resolution.structural.items import Kind
+from codeconvoy.workers.resolution.structural.items import ItemKind
 
 
 class Syntax(NamedTuple):
     """The table of one language."""
 
     load: Callable[[], object]
-    lists: Mapping[str, Kind]
+    lists: Mapping[str, ItemKind]
     """Nodes with any number of members, and the kind of those members that `members` does not list."""
-    comma_lists: Mapping[str, Kind]
+    comma_lists: Mapping[str, ItemKind]
     """The same, with commas between the members."""
-    members: Mapping[str, Kind] = MappingProxyType({})
+    members: Mapping[str, ItemKind] = MappingProxyType({})
     blocks: frozenset[str] = frozenset()
     """Lists without brackets. The parser leaves their first and last comments outside."""
     wrappers: frozenset[str] = frozenset()
@@ -35,8 +35,8 @@ def _types(names: str) -> frozenset[str]:
     return frozenset(names.split())
 
 
-def _kinds(**types: str) -> Mapping[str, Kind]:
-    return {name: Kind[kind] for kind, names in types.items() for name in names.split()}
+def _kinds(**types: str) -> Mapping[str, ItemKind]:
+    return {name: ItemKind[kind] for kind, names in types.items() for name in names.split()}
 
 
 _PYTHON = Syntax(

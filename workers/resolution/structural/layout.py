@@ -8,20 +8,20 @@ from codeconvoy.workers.resolution.structural.items import (
     OURS,
     THEIRS,
     Item,
-    Kind,
-    Listing,
+    ItemKind,
+    ItemList,
     Slot,
     Unmergeable,
     pick,
 )
 
-_DENSE = frozenset({Kind.IMPORT, Kind.FIELD, Kind.KEYWORD, Kind.ENTRY})
+_DENSE = frozenset({ItemKind.IMPORT, ItemKind.FIELD, ItemKind.KEYWORD, ItemKind.ENTRY})
 
 
 class ListWriter:
     """Two items that are neighbours in a version keep the white space that they have there."""
 
-    def __init__(self, versions: Sequence[Listing], fallback: bytes, *, has_commas: bool = False) -> None:
+    def __init__(self, versions: Sequence[ItemList], fallback: bytes, *, has_commas: bool = False) -> None:
         """`fallback` separates two items if no version shows how."""
         self._versions, self._fallback, self._has_commas = versions, fallback, has_commas
         self._next = {one: other for version in versions for one, other in pairwise(version.items)}
@@ -77,12 +77,12 @@ class ListWriter:
             return gaps[-1] if gaps[0] == known.get(BASE) else gaps[0]
         if before is None:
             return model[0].gap
-        if before.item.kind is Kind.PROSE and before.item.rank > 0 and before.item in self._next:
+        if before.item.kind is ItemKind.PROSE and before.item.rank > 0 and before.item in self._next:
             return self._next[before.item].gap  # the space below a heading belongs to the heading
         gap = max((self._inner_gap(item) for item in slot[OURS:] if item), key=lambda gap: gap.count(b"\n"))
         # Both sides have begun a group here. One blank line above it is enough.
         above = self._previous.get(slot.item)
-        was_first = above is not None and above.kind is Kind.PROSE and above.rank > 0
+        was_first = above is not None and above.kind is ItemKind.PROSE and above.rank > 0
         is_second = was_first or (has_blank and not slot.base)
         if is_second and _is_dense(slot.item) and before.item.kind is slot.item.kind:
             return b"".join((gap + b".").splitlines(keepends=True)[-2:])[:-1]
@@ -113,17 +113,17 @@ class ListWriter:
 
 
 def _members(items: Sequence[Item]) -> list[Item]:
-    return [item for item in items if item.kind not in (Kind.PROSE, Kind.PART)]
+    return [item for item in items if item.kind not in (ItemKind.PROSE, ItemKind.PART)]
 
 
-def _style(listing: Listing) -> tuple[bool, bool]:
+def _style(listing: ItemList) -> tuple[bool, bool]:
     """Return whether a list starts on a new line, and whether each of its members does."""
     breaks = [b"\n" in item.gap for item in listing.items]
     return any(breaks[:1]), bool(breaks) and all(breaks)
 
 
 def _is_dense(item: Item) -> bool:
-    if item.kind is Kind.PROSE:
+    if item.kind is ItemKind.PROSE:
         return item.text.startswith((b"- ", b"* ", b":"))
     return item.kind in _DENSE and b"\n" not in item.content
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 from typing import NamedTuple
 
-from codeconvoy.workers.resolution.structural.items import Item, Kind, Unmergeable
+from codeconvoy.workers.resolution.structural.items import Item, ItemKind, Unmergeable
 
 MAX_COMPARISONS = 10_000
 """A replaced run with more pairs of old and new items is not searched for similar ones."""
@@ -14,7 +14,7 @@ _EDITED, _RENAMED = 0.5, 0.7
 """The shares of common words from which two items count as one."""
 
 
-class Hunk(NamedTuple):
+class ItemHunk(NamedTuple):
     """A side has put `items` in place of the base's items from `start` to before `end`."""
 
     start: int
@@ -27,7 +27,7 @@ class Matching(NamedTuple):
 
     kept: dict[int, Item]
     """The items that still exist, edited or not, by their index in the base."""
-    hunks: list[Hunk]
+    hunks: list[ItemHunk]
 
     @property
     def added(self) -> list[Item]:
@@ -50,7 +50,7 @@ def match(base: Sequence[Item], side: Sequence[Item]) -> Matching:
         raise Unmergeable(f"one side changed more than {MAX_CHANGED_ITEMS} members of a list")
     pairs: list[tuple[int, int]] = []
     for tag, i, i_end, j, j_end in SequenceMatcher(None, old, new).get_opcodes():
-        is_fixed = all(item.kind is Kind.PART for item in (*base[i:i_end], *side[j:j_end]))
+        is_fixed = all(item.kind is ItemKind.PART for item in (*base[i:i_end], *side[j:j_end]))
         if tag == "equal" or (is_fixed and i_end - i == j_end - j):
             pairs += zip(range(i, i_end), range(j, j_end), strict=True)
         elif (i_end - i) * (j_end - j) <= MAX_COMPARISONS:
@@ -82,18 +82,20 @@ def _score(old: Item, new: Item) -> float:
         return 0
     score = 1 if old.compact == new.compact else similarity(old.words, new.words)
     if old.name != new.name:
-        return score if old.kind is Kind.DEFINITION and score >= _RENAMED else 0
-    if old.kind is Kind.IMPORT and not old.name and not {*b"{("} & {*old.text, *new.text}:
+        return score if old.kind is ItemKind.DEFINITION and score >= _RENAMED else 0
+    if old.kind is ItemKind.IMPORT and not old.name and not {*b"{("} & {*old.text, *new.text}:
         return 0  # two imports from one package share most of their words
     has_grown = old.node is not None and old.words <= new.words
     has_same_start = b"\n" in old.text and old.text.partition(b"\n")[0] == new.text.partition(b"\n")[0]
-    is_likely = old.name or old.kind is Kind.PART or has_grown or (has_same_start and old.text[:1].isalpha())
+    is_likely = (
+        old.name or old.kind is ItemKind.PART or has_grown or (has_same_start and old.text[:1].isalpha())
+    )
     return (1 + score) / 2 if is_likely else score
 
 
-def _hunks(pairs: list[tuple[int, int]], length: int, side: Sequence[Item]) -> Iterator[Hunk]:
+def _hunks(pairs: list[tuple[int, int]], length: int, side: Sequence[Item]) -> Iterator[ItemHunk]:
     i = j = 0
     for next_i, next_j in (*pairs, (length, len(side))):
         if (i, j) != (next_i, next_j):
-            yield Hunk(i, next_i, list(side[j:next_j]))
+            yield ItemHunk(i, next_i, list(side[j:next_j]))
         i, j = next_i + 1, next_j + 1

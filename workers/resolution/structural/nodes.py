@@ -15,8 +15,8 @@ from codeconvoy.workers.resolution.structural.items import (
     OURS,
     THEIRS,
     Item,
-    Kind,
-    Listing,
+    ItemKind,
+    ItemList,
     Slot,
     Unmergeable,
     pick,
@@ -69,7 +69,7 @@ class TreeMerge:
             root = parser.parse(source).root_node
             if root.has_error:
                 raise Unmergeable("a version of it does not parse")
-            roots.append(Item(Kind.PART, b"", source, 0, node=root))
+            roots.append(Item(ItemKind.PART, b"", source, 0, node=root))
         merged = self._merge_children(roots, 0)
         if parser.parse(merged).root_node.has_error:
             raise Unmergeable("the merged file would not parse")
@@ -125,7 +125,7 @@ class TreeMerge:
             return merged
         if base.node is None:
             return self._merge_comments(texts, items)
-        if base.kind is Kind.PROSE:
+        if base.kind is ItemKind.PROSE:
             self.rules.add(MergeRule.PROSE)
             return merge_docstring(texts, self._line_break(items[OURS], OURS))
         for one, other in ((BASE, OURS), (BASE, THEIRS), (OURS, THEIRS)):
@@ -135,7 +135,9 @@ class TreeMerge:
 
     def _suits_git(self, base: Item) -> bool:
         """Whether git gets the first try. It would repeat an import or entry that both sides add."""
-        is_set = (self._syntax.is_data or base.kind is Kind.IMPORT) and base.node and not is_leaf(base.node)
+        is_set = (
+            (self._syntax.is_data or base.kind is ItemKind.IMPORT) and base.node and not is_leaf(base.node)
+        )
         return b"\n" in base.text and not is_set
 
     def _merge_layout(self, items: Sequence[Item], changed: bytes, depth: int) -> bytes:
@@ -170,7 +172,7 @@ class TreeMerge:
         merged = [self._merge_slot(slot, depth + 1) for slot in slots]
         return ListWriter(versions, fallback, has_commas=has_commas).write(slots, merged)
 
-    def _split(self, items: Sequence[Item], nodes: Sequence[Node]) -> list[Listing]:
+    def _split(self, items: Sequence[Item], nodes: Sequence[Node]) -> list[ItemList]:
         base, ours, theirs = items
         # Both sides may have turned a single import into a list.
         is_grouped = base.type != ours.type and ours.type in ("import_spec_list", "use_list")
@@ -182,8 +184,8 @@ class TreeMerge:
             hazards.check_not_wrapped(base, theirs)
         versions = [split(self._syntax, *pair) for pair in zip(self._sources, items, strict=True)]
         if is_grouped:
-            versions[BASE] = Listing(
-                b"", [Item(Kind.IMPORT, b"", base.text, base.start, node=base.node)], b""
+            versions[BASE] = ItemList(
+                b"", [Item(ItemKind.IMPORT, b"", base.text, base.start, node=base.node)], b""
             )
         return detach_moved_comments(versions)
 

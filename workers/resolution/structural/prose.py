@@ -9,8 +9,8 @@ from codeconvoy.workers.resolution.structural.items import (
     OURS,
     THEIRS,
     Item,
-    Kind,
-    Listing,
+    ItemKind,
+    ItemList,
     Slot,
     Unmergeable,
     pick,
@@ -76,7 +76,7 @@ def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
     return _write(versions, slots, line_break)
 
 
-def _split(text: bytes, line_break: bytes) -> Listing:
+def _split(text: bytes, line_break: bytes) -> ItemList:
     items, at = list[Item](), 0
     for found in _UNIT.finditer(text):
         gap, unit = text[at : found.start()], found[0]
@@ -87,14 +87,14 @@ def _split(text: bytes, line_break: bytes) -> Listing:
         elif found["hashes"] and not rank:
             rank = 7 - len(found["hashes"])
         name = unit if rank > 0 or unit.endswith(b":") else b""
-        items.append(Item(Kind.PROSE, gap, unit, found.start(), name=name, rank=rank))
+        items.append(Item(ItemKind.PROSE, gap, unit, found.start(), name=name, rank=rank))
         at = found.end()
         if len(items) > MAX_ITEMS:
             raise Unmergeable(f"a text has more than {MAX_ITEMS} lines and sentences")
-    return Listing(b"", items, text[at:])
+    return ItemList(b"", items, text[at:])
 
 
-def _combine(versions: Sequence[Listing]) -> list[Slot]:
+def _combine(versions: Sequence[ItemList]) -> list[Slot]:
     base = versions[0].items
     ours, theirs = (match(base, side.items) for side in versions[1:])
     for index in sorted(ours.kept.keys() ^ theirs.kept.keys()):
@@ -125,7 +125,7 @@ def _without_repeats(slots: Sequence[Slot]) -> Iterator[Slot]:
             yield slot
 
 
-def _write(versions: Sequence[Listing], slots: Sequence[Slot], line_break: bytes) -> bytes:
+def _write(versions: Sequence[ItemList], slots: Sequence[Slot], line_break: bytes) -> bytes:
     return ListWriter(versions, line_break).write(slots, [_merged(slot) for slot in slots])
 
 

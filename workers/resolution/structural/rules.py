@@ -9,26 +9,26 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.resolution.structural.hazards import check_independent
-from codeconvoy.workers.resolution.structural.items import Item, Kind, Listing, Unmergeable
+from codeconvoy.workers.resolution.structural.items import Item, ItemKind, ItemList, Unmergeable
 from codeconvoy.workers.resolution.structural.languages import Syntax
-from codeconvoy.workers.resolution.structural.matching import Hunk, Matching
+from codeconvoy.workers.resolution.structural.matching import ItemHunk, Matching
 from codeconvoy.workers.resolution.structural.sequences import are_equal
 from codeconvoy.workers.resolution.structural.syntax import ATTRIBUTE, is_reformatted
 
 _INSERTING = {
-    Kind.IMPORT: MergeRule.IMPORTS,
-    Kind.DEFINITION: MergeRule.DEFINITIONS,
-    Kind.FIELD: MergeRule.FIELDS,
-    Kind.KEYWORD: MergeRule.KEYWORDS,
-    Kind.ENTRY: MergeRule.ENTRIES,
-    Kind.PROSE: MergeRule.PROSE,
-    Kind.PARAMETER: MergeRule.PARAMETERS,
-    Kind.STATEMENT: MergeRule.STATEMENTS,
-    Kind.ELEMENT: MergeRule.ELEMENTS,
-    Kind.POSITIONAL: MergeRule.PARTS,
-    Kind.PART: MergeRule.PARTS,
+    ItemKind.IMPORT: MergeRule.IMPORTS,
+    ItemKind.DEFINITION: MergeRule.DEFINITIONS,
+    ItemKind.FIELD: MergeRule.FIELDS,
+    ItemKind.KEYWORD: MergeRule.KEYWORDS,
+    ItemKind.ENTRY: MergeRule.ENTRIES,
+    ItemKind.PROSE: MergeRule.PROSE,
+    ItemKind.PARAMETER: MergeRule.PARAMETERS,
+    ItemKind.STATEMENT: MergeRule.STATEMENTS,
+    ItemKind.ELEMENT: MergeRule.ELEMENTS,
+    ItemKind.POSITIONAL: MergeRule.PARTS,
+    ItemKind.PART: MergeRule.PARTS,
 }
-_SELF_CONTAINED = frozenset({Kind.IMPORT, Kind.DEFINITION, Kind.ENTRY, Kind.PROSE})
+_SELF_CONTAINED = frozenset({ItemKind.IMPORT, ItemKind.DEFINITION, ItemKind.ENTRY, ItemKind.PROSE})
 """The meaning of these does not depend on the line next to them."""
 
 
@@ -37,9 +37,9 @@ class _Edit(NamedTuple):
 
     first: int
     last: int
-    kinds: frozenset[Kind]
+    kinds: frozenset[ItemKind]
     """Empty if only the layout has changed."""
-    hunk: Hunk
+    hunk: ItemHunk
     is_in_place: bool = False
 
     @property
@@ -47,7 +47,7 @@ class _Edit(NamedTuple):
         return self.hunk.start == self.hunk.end
 
 
-def rules_for(syntax: Syntax, base: Listing, ours: Matching, theirs: Matching) -> Iterator[MergeRule]:
+def rules_for(syntax: Syntax, base: ItemList, ours: Matching, theirs: Matching) -> Iterator[MergeRule]:
     """Yield the rules that the merge of a list needs, apart from those within its items.
 
     Raises:
@@ -55,7 +55,7 @@ def rules_for(syntax: Syntax, base: Listing, ours: Matching, theirs: Matching) -
     """
     _check_deletions(syntax, base.items, ours, theirs)
     _check_positions(base.items, ours, theirs)
-    if all(any(item.kind is Kind.PARAMETER for item in side.added) for side in (ours, theirs)):
+    if all(any(item.kind is ItemKind.PARAMETER for item in side.added) for side in (ours, theirs)):
         yield MergeRule.PARAMETERS
     for one, other in product(_edits(syntax, base, ours), _edits(syntax, base, theirs)):
         if one.hunk.start == other.hunk.start and one.hunk.end == other.hunk.end:
@@ -68,11 +68,11 @@ def rules_for(syntax: Syntax, base: Listing, ours: Matching, theirs: Matching) -
 
 def _insertion_rules(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item]) -> Iterator[MergeRule]:
     for item in (*ours, *theirs):
-        falls_through = item.kind is Kind.ELEMENT and item.text.endswith(b":")
-        if item.kind is Kind.PART or falls_through:
+        falls_through = item.kind is ItemKind.ELEMENT and item.text.endswith(b":")
+        if item.kind is ItemKind.PART or falls_through:
             raise Unmergeable(f"both sides add something at the place of {item}")
     if (
-        all(run and run[0].kind is Kind.PROSE and run[0].node for run in (ours, theirs))
+        all(run and run[0].kind is ItemKind.PROSE and run[0].node for run in (ours, theirs))
         and ours[0].text != theirs[0].text
     ):
         raise Unmergeable("both sides add a docstring")
@@ -85,9 +85,13 @@ def _touching_rules(one: _Edit, other: _Edit) -> set[MergeRule]:
         if edit.kinds <= _SELF_CONTAINED:
             return {_INSERTING[kind] for kind in edit.kinds} or {MergeRule.LAYOUT}
     kinds = (one.kinds | other.kinds) - _SELF_CONTAINED
-    if kinds <= {Kind.FIELD, Kind.KEYWORD} and (one.is_insertion or other.is_insertion):
+    if kinds <= {ItemKind.FIELD, ItemKind.KEYWORD} and (one.is_insertion or other.is_insertion):
         return {_INSERTING[kind] for kind in kinds}
-    return {MergeRule.NEIGHBOURS if kinds & {Kind.STATEMENT, Kind.FIELD, Kind.ELEMENT} else MergeRule.PARTS}
+    return {
+        MergeRule.NEIGHBOURS
+        if kinds & {ItemKind.STATEMENT, ItemKind.FIELD, ItemKind.ELEMENT}
+        else MergeRule.PARTS
+    }
 
 
 def _check_deletions(syntax: Syntax, base: Sequence[Item], ours: Matching, theirs: Matching) -> None:
@@ -100,11 +104,11 @@ def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> 
     """Refuse values whose meaning is their position, if both sides shift them."""
 
     def count(items: Sequence[Item]) -> int:
-        return sum(item.kind is Kind.POSITIONAL for item in items)
+        return sum(item.kind is ItemKind.POSITIONAL for item in items)
 
     one, other = (
         [
-            (start, [item.compact for item in items if item.kind is Kind.POSITIONAL])
+            (start, [item.compact for item in items if item.kind is ItemKind.POSITIONAL])
             for start, end, items in side.hunks
             if count(items) != count(base[start:end])
         ]
@@ -114,21 +118,21 @@ def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> 
         raise Unmergeable("both sides add or remove positional values, so their order would be a guess")
     # In `"-a", "1"` and `"-b", "1"`, the common element is no repetition.
     first, second = (
-        {item.compact for item in side.added if item.kind is Kind.ELEMENT} for side in (ours, theirs)
+        {item.compact for item in side.added if item.kind is ItemKind.ELEMENT} for side in (ours, theirs)
     )
     if first & second and first - second and second - first:
         raise Unmergeable("both sides add elements to a list, and only some are the same")
 
 
-def _changed_kinds(syntax: Syntax, old: Item, new: Item) -> frozenset[Kind]:
+def _changed_kinds(syntax: Syntax, old: Item, new: Item) -> frozenset[ItemKind]:
     if not is_reformatted(syntax, old, new):
         return frozenset({old.kind})
     if (old.comments + old.tail).split() == (new.comments + new.tail).split():
         return frozenset()
-    return frozenset({old.kind if ATTRIBUTE.search(old.comments + new.comments) else Kind.PROSE})
+    return frozenset({old.kind if ATTRIBUTE.search(old.comments + new.comments) else ItemKind.PROSE})
 
 
-def _edits(syntax: Syntax, base: Listing, side: Matching) -> Iterator[_Edit]:
+def _edits(syntax: Syntax, base: ItemList, side: Matching) -> Iterator[_Edit]:
     starts, ends = [], [0]
     for item in base.items:
         starts.append(ends[-1] + item.gap.count(b"\n"))
@@ -145,7 +149,7 @@ def _edits(syntax: Syntax, base: Listing, side: Matching) -> Iterator[_Edit]:
             first = starts[index] + _common_lines(before, after)
             last = ends[index + 1] + 1 - _common_lines(before[::-1], after[::-1])
             kinds = _changed_kinds(syntax, old, new)
-            yield _Edit(min(first, last), max(first, last), kinds, Hunk(index, index + 1, [new]), True)
+            yield _Edit(min(first, last), max(first, last), kinds, ItemHunk(index, index + 1, [new]), True)
 
 
 def _common_lines(one: Sequence[bytes], other: Sequence[bytes]) -> int:

@@ -5,10 +5,12 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product
 
-from codeconvoy.workers.resolution.structural.items import Item, Kind, Listing, Slot, Unmergeable
-from codeconvoy.workers.resolution.structural.matching import Hunk, Matching
+from codeconvoy.workers.resolution.structural.items import Item, ItemKind, ItemList, Slot, Unmergeable
+from codeconvoy.workers.resolution.structural.matching import ItemHunk, Matching
 
-_UNORDERED = frozenset({Kind.IMPORT, Kind.DEFINITION, Kind.FIELD, Kind.KEYWORD, Kind.ENTRY})
+_UNORDERED = frozenset(
+    {ItemKind.IMPORT, ItemKind.DEFINITION, ItemKind.FIELD, ItemKind.KEYWORD, ItemKind.ENTRY}
+)
 _SORT_KEYS: tuple[Callable[[bytes], tuple[bool, bool, bytes]], ...] = (
     lambda text: (text.startswith(b"from "), False, text.lower()),
     lambda text: (not text.isupper(), not text[:1].isupper(), text.lower()),  # constants, classes, the rest
@@ -17,7 +19,7 @@ _SORT_KEYS: tuple[Callable[[bytes], tuple[bool, bool, bytes]], ...] = (
 )
 
 
-def combine(versions: Sequence[Listing], ours: Matching, theirs: Matching) -> list[Slot]:
+def combine(versions: Sequence[ItemList], ours: Matching, theirs: Matching) -> list[Slot]:
     """Return the merged list. Of two insertions at one place, ours comes first.
 
     Raises:
@@ -31,7 +33,7 @@ def combine(versions: Sequence[Listing], ours: Matching, theirs: Matching) -> li
     starts = [{hunk.start: hunk for hunk in side.hunks} for side in (ours, theirs)]
     slots: list[Slot] = []
     for index in range(len(base) + 1):
-        one, other = (side.get(index, Hunk(index, index, [])) for side in starts)
+        one, other = (side.get(index, ItemHunk(index, index, [])) for side in starts)
         slots += _join(versions, one, other)
         if index in ours.kept and index in theirs.kept:
             slots.append(Slot(base[index], ours.kept[index], theirs.kept[index]))
@@ -43,7 +45,7 @@ def are_equal(one: Sequence[Item], other: Sequence[Item]) -> bool:
     return [item.content for item in one] == [item.content for item in other]
 
 
-def _check_overlap(base: Sequence[Item], one: Hunk, other: Hunk) -> None:
+def _check_overlap(base: Sequence[Item], one: ItemHunk, other: ItemHunk) -> None:
     if are_equal(one.items, other.items) and (one.start == other.start or not one.items):
         return
     shared = base[max(one.start, other.start) : min(one.end, other.end)]
@@ -58,7 +60,7 @@ def _check_overlap(base: Sequence[Item], one: Hunk, other: Hunk) -> None:
     if kinds <= _UNORDERED and all(item.text == b"pass" for item in shared):
         return
     fewer, more = sorted(({item.content for item in hunk.items} for hunk in (one, other)), key=len)
-    if not (fewer <= more and kinds <= (_UNORDERED if fewer else {Kind.IMPORT})):
+    if not (fewer <= more and kinds <= (_UNORDERED if fewer else {ItemKind.IMPORT})):
         raise Unmergeable(f"both sides replace {shared[0]}")
 
 
@@ -74,7 +76,7 @@ def _check_moves(base: Sequence[Item], ours: Matching, theirs: Matching) -> None
             raise Unmergeable(f"one side moves {item}, and the other moves or deletes it")
 
 
-def _join(versions: Sequence[Listing], ours: Hunk, theirs: Hunk) -> list[Slot]:
+def _join(versions: Sequence[ItemList], ours: ItemHunk, theirs: ItemHunk) -> list[Slot]:
     """Order what the sides put at one place."""
     one, other = (
         [Slot(None, item, None) for item in ours.items],
@@ -85,7 +87,7 @@ def _join(versions: Sequence[Listing], ours: Hunk, theirs: Hunk) -> list[Slot]:
     if are_equal(ours.items, theirs.items):
         return [Slot(None, *pair) for pair in zip(ours.items, theirs.items, strict=True)]
     kinds = {slot.item.kind for slot in one + other}
-    if kinds in ({Kind.IMPORT}, {Kind.ENTRY}) and not any(slot.item.rank > 0 for slot in one + other):
+    if kinds in ({ItemKind.IMPORT}, {ItemKind.ENTRY}) and not any(slot.item.rank > 0 for slot in one + other):
         groups = _paragraph(versions[1].items, ours.items), _paragraph(versions[2].items, theirs.items)
         for key in _SORT_KEYS if set(groups[0]) & set(groups[1]) else ():
             if all(group == sorted(group, key=key) for group in groups):
@@ -96,7 +98,7 @@ def _join(versions: Sequence[Listing], ours: Hunk, theirs: Hunk) -> list[Slot]:
 
 
 def _sort_text(item: Item) -> bytes:
-    return item.name if item.kind is Kind.ENTRY else item.text.strip(b"'\";")
+    return item.name if item.kind is ItemKind.ENTRY else item.text.strip(b"'\";")
 
 
 def _paragraph(items: Sequence[Item], run: Sequence[Item]) -> list[bytes]:
@@ -112,12 +114,14 @@ def _by_rank(ours: deque[Slot], theirs: deque[Slot]) -> Iterator[Slot]:
     """Interleave two insertions only as far as the ranks demand. A common heading is written once."""
     while ours and theirs:
         one, other = ours[0].item, theirs[0].item
-        is_sentence = one.kind is Kind.PROSE and one.words and not one.text.startswith((b"/// `", b"//! `"))
+        is_sentence = (
+            one.kind is ItemKind.PROSE and one.words and not one.text.startswith((b"/// `", b"//! `"))
+        )
         if one.content == other.content and (is_sentence or one.type == "keyword_separator"):
             yield Slot(None, ours.popleft().item, theirs.popleft().item)
             continue
         is_awaited = (
-            one.kind is Kind.PROSE and one.name and any(slot.item.name == one.name for slot in theirs)
+            one.kind is ItemKind.PROSE and one.name and any(slot.item.name == one.name for slot in theirs)
         )
         side = theirs if other.rank < one.rank or (other.rank == one.rank and is_awaited) else ours
         rank = side[0].item.rank
@@ -132,16 +136,16 @@ def _without_doubles(slots: Sequence[Slot]) -> Iterator[Slot]:
     seen: tuple[dict[bytes, list[Item]], ...] = ({}, {})
     for slot in slots:
         item = slot.item
-        if (slot.ours and slot.theirs) or item.kind in (Kind.PROSE, Kind.PART):
+        if (slot.ours and slot.theirs) or item.kind in (ItemKind.PROSE, ItemKind.PART):
             yield slot
             continue
         own, others = seen if slot.ours else seen[::-1]
-        is_import = item.kind is Kind.IMPORT
+        is_import = item.kind is ItemKind.IMPORT
         key = (b"" if is_import else item.name) or item.compact.replace(b"'", b'"')
         if key not in others:
             own.setdefault(key, []).append(item)
             yield slot
-        elif item.kind in (Kind.STATEMENT, Kind.POSITIONAL, Kind.PARAMETER) or not any(
+        elif item.kind in (ItemKind.STATEMENT, ItemKind.POSITIONAL, ItemKind.PARAMETER) or not any(
             item.content == twin.content or (is_import and item.content == item.text and not twin.comments)
             for twin in others[key]
         ):

@@ -10,7 +10,7 @@ from dataclasses import replace
 from tree_sitter import Node
 
 from codeconvoy.workers.resolution.structural.classify import classify
-from codeconvoy.workers.resolution.structural.items import Item, Kind, Listing, Unmergeable
+from codeconvoy.workers.resolution.structural.items import Item, ItemKind, ItemList, Unmergeable
 from codeconvoy.workers.resolution.structural.languages import Syntax
 
 MAX_ITEMS = 20_000
@@ -29,7 +29,7 @@ def is_leaf(node: Node) -> bool:
     return node.parent is not None and (not node.child_count or bool(_LITERAL.search(node.type)))
 
 
-def split(syntax: Syntax, source: bytes, parent: Item) -> Listing:
+def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
     """Return the items of a node.
 
     Raises:
@@ -62,10 +62,10 @@ def split(syntax: Syntax, source: bytes, parent: Item) -> Listing:
     if rest := source[at:end].rstrip():
         items.append(_comment(rest, at))
     classify(syntax, node, items)
-    return Listing(head, items, parent.text[at + len(rest) - parent.start :])
+    return ItemList(head, items, parent.text[at + len(rest) - parent.start :])
 
 
-def detach_moved_comments(versions: Sequence[Listing]) -> list[Listing]:
+def detach_moved_comments(versions: Sequence[ItemList]) -> list[ItemList]:
     """Make an item of each comment that stands above different items in the versions: it heads a section."""
     owners: list[dict[bytes, set[bytes]]] = [{} for _ in versions]
     for found, listing in zip(owners, versions, strict=True):
@@ -82,7 +82,7 @@ def detach_moved_comments(versions: Sequence[Listing]) -> list[Listing]:
     def detached(items: list[Item]) -> Iterator[Item]:
         for item in items:
             if (comment := item.comments.rstrip()) in moved:
-                yield Item(Kind.PROSE, item.gap, comment, item.start - len(item.comments))
+                yield Item(ItemKind.PROSE, item.gap, comment, item.start - len(item.comments))
                 item = replace(item, gap=item.comments[len(comment) :], comments=b"")
             yield item
 
@@ -146,9 +146,11 @@ def _items(syntax: Syntax, source: bytes, node: Node, at: int, end: int) -> Iter
             yield _comment(text, at)
             at = found.end()
     comments = source[at:start].lstrip()
-    yield Item(Kind.PART, source[at : start - len(comments)], source[start:end], start, comments, node=node)
+    yield Item(
+        ItemKind.PART, source[at : start - len(comments)], source[start:end], start, comments, node=node
+    )
 
 
 def _comment(text: bytes, at: int) -> Item:
     gap = len(text) - len(text.lstrip())
-    return Item(Kind.PROSE, text[:gap], text[gap:], at + gap)
+    return Item(ItemKind.PROSE, text[:gap], text[gap:], at + gap)

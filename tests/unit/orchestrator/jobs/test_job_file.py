@@ -54,7 +54,7 @@ def changed(**values: object) -> JobSpec:
 
 def test_a_good_file_has_no_problem() -> None:
     check(SPEC, ROLES)
-    assert SPEC.strategies == (Strategy.THREE_WAY, Strategy.REWORK, Strategy.HUMAN)
+    assert SPEC.strategies == (Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.REWORK, Strategy.HUMAN)
 
 
 def test_who_merges_must_be_there_and_have_a_provider() -> None:

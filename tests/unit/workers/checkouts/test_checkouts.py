@@ -214,6 +214,18 @@ def test_a_large_file_that_nobody_has_edited_takes_no_room(tmp_path: Path) -> No
     assert collect(checkout).left_out == {"large": TOO_LARGE}
 
 
+def test_a_checkout_is_updated_by_the_safe_rules_only(place: CheckoutWorld) -> None:
+    checkout = place.open()
+    file = checkout.path / "pkg/b.py"
+    base = file.read_bytes()
+    file.write_bytes(b"import y\n" + base + b"print(1)\n")
+    place.world.edit({"pkg/b.py": b"import x\n" + base})
+    assert not move(checkout, 1, with_markers=True).conflicts
+    assert file.read_bytes() == b"import x\nimport y\n" + base + b"print(1)\n"
+    place.world.edit({"pkg/b.py": b"import x\n" + base + b"print(2)\n"})
+    assert "needs a check" in move(checkout, 2, with_markers=True).conflicts["pkg/b.py"]
+
+
 def test_conflicts_get_markers_that_name_the_other_change(place: CheckoutWorld) -> None:
     checkout = place.open()
     (checkout.path / "pkg/b.py").write_bytes(b"b = 3\n")

@@ -1,0 +1,50 @@
+"""Structural merges on their way through the gate, and without one."""
+
+import pytest
+
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.workspace.holding import keeps_approval
+from tests.support.gate_world import GateWorld
+
+BASE = b"import a\n"
+
+
+def append(world: GateWorld, *lines: bytes, is_gated: bool = True) -> Proposed:
+    """Propose each line on the base, and return the last proposal on the log."""
+    for number, line in enumerate(lines):
+        world.propose(
+            {"m.py": BASE + line}, f"t{number}", 0, strategies=DEFAULT_STRATEGIES, is_gated=is_gated
+        )
+    world.drain()
+    return [one.payload for one in world.log.records if isinstance(one.payload, Proposed)][-1]
+
+
+@pytest.mark.parametrize("is_gated", [False, True])
+def test_a_safe_rule_needs_no_gate_and_no_second_review(is_gated: bool) -> None:
+    world = GateWorld({"m.py": BASE})
+    landed = append(world, b"import c\n", b"import b\n", is_gated=is_gated)
+    assert world.holds() == {"m.py": b"import a\nimport b\nimport c\n"}
+    assert (landed.rules, keeps_approval(landed), len(world.requests)) == (("imports",), True, is_gated)
+
+
+def test_another_rule_lands_in_a_passed_batch_and_loses_its_approval() -> None:
+    world = GateWorld({"m.py": BASE})
+    landed = append(world, b"a.f()\n", b"a.g()\n", b"a.h()\n")
+    assert (world.holds(), world.state.green) == ({"m.py": BASE + b"a.f()\na.g()\na.h()\n"}, 3)
+    assert (landed.rules, keeps_approval(landed)) == (("statements",), False)
+
+
+def test_without_a_gate_it_goes_to_rework() -> None:
+    world = GateWorld({"m.py": BASE})
+    append(world, b"a.f()\n", b"a.g()\n", is_gated=False)
+    assert "needs a check" in world.answer("t1").reason
+    assert world.answer("t1").strategies[0] is Strategy.REWORK
+
+
+@pytest.mark.parametrize(("head", "line"), [(b"broken", b"a.g()\n"), (b"fine", b"a.broken()\n")])
+def test_it_goes_back_if_the_check_fails_for_any_reason(head: bytes, line: bytes) -> None:
+    world = GateWorld({"m.py": BASE, "other": head})
+    append(world, b"a.f()\n", line)
+    assert (world.holds()["m.py"], world.blamed()) == (BASE + b"a.f()\n", {"t1"})

@@ -25,7 +25,7 @@ def classify(syntax: Syntax, parent: Node, items: Sequence[Item]) -> None:
         if item.node is None:
             continue
         node = core(syntax, item.node)
-        if default is ItemKind.PART and node.type != "jsx_attribute":
+        if default is ItemKind.PART and node.type not in ("jsx_attribute", "decorator"):
             item.name = item.type.encode() if item.type in syntax.lists else b""
             continue
         item.kind = syntax.members.get(node.type, default)

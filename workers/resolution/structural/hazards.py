@@ -20,6 +20,7 @@ from codeconvoy.workers.resolution.structural.languages import Syntax
 from codeconvoy.workers.resolution.structural.matching import similarity
 
 _EXIT = re.compile(r"(?:return|break|continue|goto)_(?:statement|expression)")
+_RAISES = ("raise_statement", "throw_statement")
 _MEMBER = re.compile(rb"\b(?:def |fn |self\.|this\.)(\w+)")
 
 
@@ -36,7 +37,7 @@ def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Ite
     ]
     for one, other in (runs, runs[::-1]) if all(runs) else ():
         nodes = list(_walk(syntax, (item.node for item in one)))
-        raises = any(item.type in ("raise_statement", "throw_statement") for item in one)
+        raises = any(item.type in _RAISES for item in one)
         if raises or any(_EXIT.fullmatch(node.type) for node in nodes):
             raise Unmergeable(f"one side adds an exit that could skip {other[0]}")
         used = {node.text for node in _walk(syntax, (item.node for item in other)) if not _is_label(node)}
@@ -133,13 +134,23 @@ def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes
     """Return the assignments among some nodes, by the variable that they set."""
     found: dict[bytes, set[bytes | None]] = {}
     for node in nodes:
-        if node.type in syntax.assignments:
+        if node.type in syntax.assignments and not _prepares_error(node):
             names = target(node)
             if names.startswith((b"(", b"[", b"{")):
                 names = names[1:-1]
             for name in {name.strip() for name in names.split(b",")} - {b"", b"_"}:
                 found.setdefault(name, set()).add(node.text)
     return found
+
+
+def _prepares_error(assignment: Node) -> bool:
+    """Whether the next statement raises the assigned value, as in `message = …; raise Error(message)`."""
+    following = assignment.parent.next_named_sibling if assignment.parent else None
+    return (
+        following is not None
+        and following.type in _RAISES
+        and target(assignment) in count_words(following.text or b"")
+    )
 
 
 def _continues_series(item: Item, value: bytes, slots: Sequence[Slot]) -> bool:

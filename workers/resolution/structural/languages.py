@@ -52,7 +52,7 @@ _PYTHON = Syntax(
         DEFINITION="function_definition class_definition",
         KEYWORD="keyword_argument pair",
         PARAMETER="default_parameter typed_default_parameter keyword_separator",
-        ELEMENT="case_clause",
+        ELEMENT="case_clause decorator",
     ),
     blocks=_types("block"),
     wrappers=_types("expression_statement decorated_definition"),

@@ -46,7 +46,7 @@ def match(base: Sequence[Item], side: Sequence[Item]) -> Matching:
         [item.name if item.name and counts[item.name] == 1 else b" " + item.compact for item in items]
         for items in (base, side)
     )
-    if len(set(old) ^ set(new)) > MAX_CHANGED_ITEMS:
+    if len({item.content for item in base} ^ {item.content for item in side}) > MAX_CHANGED_ITEMS:
         raise Unmergeable(f"one side changed more than {MAX_CHANGED_ITEMS} members of a list")
     pairs: list[tuple[int, int]] = []
     for tag, i, i_end, j, j_end in SequenceMatcher(None, old, new).get_opcodes():

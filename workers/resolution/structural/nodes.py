@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from tree_sitter import Language, Node, Parser
+from tree_sitter import Node
 
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.resolution.sides import Sides
@@ -32,6 +32,7 @@ from codeconvoy.workers.resolution.structural.syntax import (
     detach_moved_comments,
     is_leaf,
     is_reformatted,
+    parse,
     split,
 )
 from codeconvoy.workers.resolution.text_merge import merge_text
@@ -45,6 +46,12 @@ _FORMULA = re.compile(
     r"|^(?:slice|subscript|for_clause|token_tree|concatenated_string|dotted_name|dotted_key)$"
 )
 """Nodes whose parts only make sense together. Two edits of one are often two fixes of one bug."""
+_GROUPS = {
+    "decorated_definition": ItemKind.PART,
+    "import_spec_list": ItemKind.IMPORT,
+    "use_list": ItemKind.IMPORT,
+}
+"""Nodes that are absent where they would have only one child, and the kind of that child."""
 _SHORT_LINES = 5
 """A node of up to so many lines loses a new layout if the other side changes its code."""
 
@@ -64,20 +71,23 @@ class TreeMerge:
         Raises:
             Unmergeable: a version does not parse, or no rule resolves a conflict.
         """
-        parser, roots = Parser(Language(self._syntax.load())), []
+        roots = []
         for source in self._sources:
-            root = parser.parse(source).root_node
-            if root.has_error:
+            if (root := parse(self._syntax, source)) is None:
                 raise Unmergeable("a version of it does not parse")
             roots.append(Item(ItemKind.PART, b"", source, 0, node=root))
         merged = self._merge_children(roots, 0)
-        if parser.parse(merged).root_node.has_error:
+        if parse(self._syntax, merged) is None:
             raise Unmergeable("the merged file would not parse")
         hazards.check_members(self._sources, merged)
         return merged
 
     def _merge_slot(self, slot: Slot, depth: int) -> Item:
         items = list(filter(None, slot))
+        if slot.base is None and len({item.text for item in items}) > 1:  # two imports from one module
+            return replace(
+                slot.item, text=self._merge_children([replace(slot.item, text=b""), *items], depth)
+            )
         if slot.base is None or len({(item.content, item.separator) for item in items}) == 1:
             return slot.item
         tails = [item.tail for item in items]
@@ -154,7 +164,7 @@ class TreeMerge:
     def _merge_children(self, items: Sequence[Item], depth: int) -> bytes:
         syntax, nodes = self._syntax, [item.node for item in items if item.node]
         versions = self._split(items, nodes)
-        if nodes[OURS].type in syntax.functions:
+        if all(node.type in syntax.functions for node in nodes):
             hazards.check_variables(syntax, nodes)
         ours, theirs = (match(versions[BASE].items, side.items) for side in versions[1:])
         slots = combine(versions, ours, theirs)
@@ -168,26 +178,36 @@ class TreeMerge:
         hazards.check_values(syntax, nodes[OURS], slots)
         hazards.check_callers(nodes, versions, slots)
         has_commas = nodes[OURS].type in syntax.comma_lists
-        fallback = self._line_break(items[OURS], OURS) if nodes[OURS].type in syntax.lists else b" "
+        has_lines = any(node.type in syntax.lists or node.type == "decorated_definition" for node in nodes)
+        fallback = self._line_break(items[OURS], OURS) if has_lines else b" "
         merged = [self._merge_slot(slot, depth + 1) for slot in slots]
         return ListWriter(versions, fallback, has_commas=has_commas).write(slots, merged)
 
     def _split(self, items: Sequence[Item], nodes: Sequence[Node]) -> list[ItemList]:
         base, ours, theirs = items
-        # Both sides may have turned a single import into a list.
-        is_grouped = base.type != ours.type and ours.type in ("import_spec_list", "use_list")
-        is_comparable = is_grouped or ours.type in (base.type, "scoped_use_list")
-        if ours.type != theirs.type or not is_comparable or is_leaf(nodes[OURS]):
+        types = {item.type for item in items}
+        group = next((name for name in _GROUPS if name in types), "")
+        if not group:
+            if (
+                ours.type != theirs.type
+                or ours.type not in (base.type, "scoped_use_list")
+                or is_leaf(nodes[OURS])
+            ):
+                raise Unmergeable(f"both sides change {base}")
+            if base.type not in self._syntax.lists and not base.name:
+                hazards.check_not_wrapped(base, ours)
+                hazards.check_not_wrapped(base, theirs)
+        elif _GROUPS[group] is ItemKind.IMPORT and not ours.type == theirs.type == group:
             raise Unmergeable(f"both sides change {base}")
-        if base.type not in self._syntax.lists and not (base.name or is_grouped):
-            hazards.check_not_wrapped(base, ours)
-            hazards.check_not_wrapped(base, theirs)
-        versions = [split(self._syntax, *pair) for pair in zip(self._sources, items, strict=True)]
-        if is_grouped:
-            versions[BASE] = ItemList(
-                b"", [Item(ItemKind.IMPORT, b"", base.text, base.start, node=base.node)], b""
-            )
-        return detach_moved_comments(versions)
+
+        def version(source: bytes, item: Item) -> ItemList:
+            if group and item.type != group:
+                return ItemList(b"", [Item(_GROUPS[group], b"", item.text, item.start, node=item.node)], b"")
+            return split(self._syntax, source, item)
+
+        sides = list(map(version, self._sources[OURS:], items[OURS:]))
+        before = version(self._sources[BASE], base) if base.text else sides[0]._replace(items=[])
+        return detach_moved_comments([before, *sides])
 
     def _check_indentation(self, items: Sequence[Item]) -> None:
         """Refuse to mix lines of a block that one side has indented differently."""

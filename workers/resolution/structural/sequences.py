@@ -37,7 +37,7 @@ def combine(versions: Sequence[ItemList], ours: Matching, theirs: Matching) -> l
         slots += _join(versions, one, other)
         if index in ours.kept and index in theirs.kept:
             slots.append(Slot(base[index], ours.kept[index], theirs.kept[index]))
-    return list(_without_doubles(slots))
+    return _pair_imports(list(_without_doubles(slots)))
 
 
 def are_equal(one: Sequence[Item], other: Sequence[Item]) -> bool:
@@ -123,7 +123,12 @@ def _by_rank(ours: deque[Slot], theirs: deque[Slot]) -> Iterator[Slot]:
         is_awaited = (
             one.kind is ItemKind.PROSE and one.name and any(slot.item.name == one.name for slot in theirs)
         )
-        side = theirs if other.rank < one.rank or (other.rank == one.rank and is_awaited) else ours
+        # Their line continues the paragraph that our next one would end.
+        ends_paragraph = one.kind is other.kind is ItemKind.PROSE and one.gap.count(
+            b"\n"
+        ) > 1 == other.gap.count(b"\n")
+        gives_way = other.rank == one.rank and (is_awaited or ends_paragraph)
+        side = theirs if other.rank < one.rank or gives_way else ours
         rank = side[0].item.rank
         yield side.popleft()
         while side and side[0].item.rank < rank:
@@ -150,3 +155,22 @@ def _without_doubles(slots: Sequence[Slot]) -> Iterator[Slot]:
             for twin in others[key]
         ):
             raise Unmergeable(f"both sides add {item}")
+
+
+def _pair_imports(slots: list[Slot]) -> list[Slot]:
+    """Give one slot to the `from m import …` that each side has added for one module."""
+    paired: list[Slot] = []
+    waiting: dict[tuple[bytes, bool], int] = {}
+    for slot in slots:
+        item = slot.item
+        if (
+            item.type == "import_from_statement"
+            and item.content == item.text
+            and not (slot.ours and slot.theirs)
+        ):
+            if (at := waiting.pop((item.name, not slot.ours), None)) is not None:
+                paired[at] = Slot(None, slot.ours or paired[at].ours, slot.theirs or paired[at].theirs)
+                continue
+            waiting[item.name, bool(slot.ours)] = len(paired)
+        paired.append(slot)
+    return paired

@@ -4,24 +4,42 @@ Grammars disagree about the parent of a comment. So comments are read from the t
 """
 
 import re
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from tree_sitter import Node
+from tree_sitter import Language, Node, Parser
 
 from codeconvoy.workers.resolution.structural.classify import classify
 from codeconvoy.workers.resolution.structural.items import Item, ItemKind, ItemList, Unmergeable
 from codeconvoy.workers.resolution.structural.languages import Syntax
 
 MAX_ITEMS = 20_000
+MAX_PARSE_SECONDS = 2
+"""Of CPU time. Sound code of the largest size takes a fraction of it."""
 ATTRIBUTE = re.compile(rb"^\s*(?:#!?\[|@|//go:|// \+build)", re.MULTILINE)
 """Matches the lines among an item's comments that a compiler reads."""
 
+_SMALL_BYTES, _CHUNK_BYTES = 64 * 1024, 4096
 _LITERAL = re.compile(r"^(?:template_)?string$|string_literal$|_scalar$|^(?:quoted_key|regex)$|comment$")
 _OPENERS = frozenset({"(", "[", "{", "import", "const"})
 _TOML_TABLES = frozenset({"table", "table_array_element"})
 _TAIL = re.compile(rb"[ \t]*(?:(?:#(?!\[)|//)[^\r\n]*|/\*[^\r\n]*\*/(?=[ \t]*\r?\n))")
 _PARAGRAPHS = re.compile(rb".*\S(?=[ \t\r]*\n[ \t\r]*\n)", re.DOTALL)
+
+
+def parse(syntax: Syntax, source: bytes) -> Node | None:
+    """Return the root of a file's syntax tree, or None if it has errors."""
+    parser, deadline = Parser(Language(syntax.load())), time.thread_time() + MAX_PARSE_SECONDS
+
+    def read(offset: int, _: object) -> bytes:
+        return source[offset : offset + _CHUNK_BYTES] if time.thread_time() < deadline else b""
+
+    # Error recovery can be very slow, so a large file is first tried with input that ends at the deadline.
+    if len(source) > _SMALL_BYTES and (parser.parse(read).root_node.has_error or not read(0, None)):
+        return None
+    root = parser.parse(source).root_node
+    return None if root.has_error else root
 
 
 def is_leaf(node: Node) -> bool:

@@ -22,7 +22,12 @@ channels:
       submissions:
         contentType: application/json
         payload:
-          $ref: '#/components/schemas/JobSpec'
+          oneOf:
+          - $ref: '#/components/schemas/JobSpec'
+          - $ref: '#/components/schemas/TellCommand'
+          - $ref: '#/components/schemas/AnswerCommand'
+          - $ref: '#/components/schemas/ApproveCommand'
+          - $ref: '#/components/schemas/RejectCommand'
         bindings:
           kafka:
             key:
@@ -421,6 +426,70 @@ components:
           - conftest.py
       required: []
       additionalProperties: false
+    AnswerCommand:
+      title: AnswerCommand
+      description: Answer the open question of a task.
+      type: object
+      properties:
+        command:
+          enum:
+          - answer
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        question:
+          description: The question's number, so that a late answer is not taken for the next question.
+          type: integer
+          minimum: 1
+          maximum: 1000
+        text:
+          type: string
+      required:
+      - command
+      - job_id
+      - task_id
+      - question
+      - text
+      additionalProperties: false
+    ApproveCommand:
+      title: ApproveCommand
+      description: Accept a change on which the reviewers disagree. The task is the arbiter's.
+      type: object
+      properties:
+        command:
+          enum:
+          - approve
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        text:
+          type: string
+          default: ''
+      required:
+      - command
+      - job_id
+      - task_id
+      additionalProperties: false
     Budget:
       title: Budget
       description: Caps of a job; 0 means no cap.
@@ -454,6 +523,16 @@ components:
         default:
           $ref: '#/components/schemas/Strategy'
           default: first_writer_wins
+        wait_for_answers:
+          description: 'Whether the job waits for answers to its agents'' questions. Default: only with `at_terminal`.'
+          anyOf:
+          - type: boolean
+          - type: 'null'
+          default: null
+        at_terminal:
+          description: The job was started at a terminal. Filled in by `convoy`.
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     JobSpec:
@@ -535,6 +614,8 @@ components:
           default:
             deadline_seconds: 86400
             default: first_writer_wins
+            wait_for_answers: null
+            at_terminal: false
         prepare:
           description: A shell command that installs what the project depends on. It runs with the internet and
             without keys, once for each content of the lock files. Coding agents, tests and the check find its results
@@ -581,6 +662,7 @@ components:
             job: ''
             since: -1
             tasks: []
+            follow_up: ''
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -685,6 +767,35 @@ components:
           default: merger
       required: []
       additionalProperties: false
+    RejectCommand:
+      title: RejectCommand
+      description: Send a change on which the reviewers disagree back to its author. The task is the arbiter's.
+      type: object
+      properties:
+        command:
+          enum:
+          - reject
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        text:
+          type: string
+          default: ''
+      required:
+      - command
+      - job_id
+      - task_id
+      additionalProperties: false
     RetriedTask:
       title: RetriedTask
       description: How far earlier jobs got with a task.
@@ -713,6 +824,12 @@ components:
           description: Why the task's work was last sent back.
           type: string
           default: ''
+        messages:
+          description: The user's messages to its agent.
+          type: array
+          items:
+            $ref: '#/components/schemas/UserMessage'
+          default: []
       required:
       - index
       additionalProperties: false
@@ -733,6 +850,10 @@ components:
           items:
             $ref: '#/components/schemas/RetriedTask'
           default: []
+        follow_up:
+          description: 'If the job takes messages to finished agents: the key under which it is submitted.'
+          type: string
+          default: ''
       required: []
       additionalProperties: false
     Strategy:
@@ -845,4 +966,58 @@ components:
           default: null
       required:
       - role
+      additionalProperties: false
+    TellCommand:
+      title: TellCommand
+      description: Send a message to the agent of a task.
+      type: object
+      properties:
+        command:
+          enum:
+          - tell
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        text:
+          type: string
+      required:
+      - command
+      - job_id
+      - task_id
+      - text
+      additionalProperties: false
+    UserMessage:
+      title: UserMessage
+      description: A message to the agent of a task.
+      type: object
+      properties:
+        number:
+          description: Counts the task's messages from 1, across the jobs that continue it.
+          type: integer
+        text:
+          type: string
+        by:
+          type: string
+          default: ''
+        question:
+          description: The agent's question, if the message answers one.
+          type: string
+          default: ''
+        is_follow_up:
+          description: The task was done when the message came, so the message asks for a change of its own.
+          type: boolean
+          default: false
+      required:
+      - number
+      - text
       additionalProperties: false

@@ -252,6 +252,27 @@ class TaskRestored(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     unit_progress: WorkProgress = WorkProgress.DONE
 
 
+class MessageSent(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MessageSent"):
+    """A user sends a message to the agent of a task."""
+
+    task_id: str
+    text: str
+    by: str
+    question: int = 0
+    """If set, the message counts only as the answer to the question with this number."""
+
+
+class CommandSubmitted(
+    _Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CommandSubmitted"
+):
+    """A user's command about a task was read from `submissions`."""
+
+    submission: Submission
+    action: MessageSent | VoteCast
+    digest: str = ""
+    """A hash of the action, which distinguishes a repetition from another command under the same key."""
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -267,7 +288,7 @@ FactPayload = (
     | JobRestored
     | TaskRestored
     | Queued
-    | VoteCast
+    | CommandSubmitted
 )
 
 

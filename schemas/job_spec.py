@@ -11,6 +11,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.votes import PERSON
 
 TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
@@ -132,6 +133,15 @@ class HumanSpec(_Spec, frozen=True, kw_only=True):
 
     deadline_seconds: int = 86_400
     default: Strategy = Strategy.FIRST_WRITER_WINS
+    wait_for_answers: bool | None = None
+    """Whether the job waits for answers to its agents' questions. Default: only with `at_terminal`."""
+    at_terminal: bool = False
+    """The job was started at a terminal. Filled in by `convoy`."""
+
+    @property
+    def waits(self) -> bool:
+        """Whether the job waits for answers."""
+        return self.at_terminal if self.wait_for_answers is None else self.wait_for_answers
 
 
 class Budget(_Spec, frozen=True, kw_only=True):
@@ -155,6 +165,8 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """The agent has finished, and runs again only if a review or test sends the work back."""
     feedback: str = ""
     """Why the task's work was last sent back."""
+    messages: tuple[UserMessage, ...] = ()
+    """The user's messages to its agent."""
 
 
 class Retry(_Spec, frozen=True, kw_only=True):
@@ -164,6 +176,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     since: int = -1
     """The change that reviews and tests compare with; -1: the one that this job begins on."""
     tasks: tuple[RetriedTask, ...] = ()
+    follow_up: str = ""
+    """If the job takes messages to finished agents: the key under which it is submitted."""
 
 
 class JobSpec(_Spec, frozen=True, kw_only=True):

@@ -25,6 +25,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """Files that were not reverted, because later changes build on them."""
     summary: str = ""
     """A coding agent's final message, if it is an answer or explains why nothing was edited."""
+    delivered: int = 0
+    """The number of the last message of the user that the agent has read."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):
@@ -134,4 +136,12 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
         return self.checked_commit or self.commit
 
 
-Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published
+class Asked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Asked"):
+    """A coding agent needs an answer from the user. Its edits stay in its draft."""
+
+    question: str
+    delivered: int = 0
+    """The number of the last message of the user that the agent has read."""
+
+
+Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked

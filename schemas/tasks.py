@@ -9,6 +9,7 @@ import msgspec
 from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, StrategyOverride
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
 from codeconvoy.schemas.votes import Approval, Ballot, Held
@@ -50,6 +51,10 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     continues: tuple[str, ...] = ()
     """Tasks of earlier jobs whose work this one continues, the latest first."""
     tests: AddedTests | None = None
+    messages: tuple[UserMessage, ...] = ()
+    """The user's messages to the agent, the oldest first."""
+    questions: int = 0
+    """The number of questions that the agent has asked."""
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
@@ -240,6 +245,21 @@ class Task(_Part, frozen=True, kw_only=True):
     directory: str = ""
     """The folder in which a coding agent, `prepare` and the check start; empty: the top."""
     work: Work
+
+    @property
+    def messages(self) -> tuple[UserMessage, ...]:
+        """The user's messages to the task's agent."""
+        return self.work.messages if isinstance(self.work, EditWork) else ()
+
+    @property
+    def last_message(self) -> int:
+        """The number of the latest message; 0: there is none."""
+        return self.messages[-1].number if self.messages else 0
+
+    @property
+    def amended_goal(self) -> str:
+        """The goal, followed by the user's messages."""
+        return "\n\n".join((self.goal, *map(str, self.messages)))
 
     @property
     def merge_number(self) -> int:

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
+from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.projection.protocol import Change
 
 
@@ -23,7 +24,11 @@ class Landings:
 
     def add_fact(self, fact: JobFact) -> None:
         """Record the next fact of the `jobs` log."""
-        if isinstance(ended := fact.payload, RoundAnswered) and ended.answer.kind is AnswerKind.LANDED:
+        if (
+            isinstance(ended := fact.payload, RoundAnswered)
+            and ended.answer.kind is AnswerKind.LANDED
+            and not isinstance(ended.result, Asked)
+        ):
             self._landed.setdefault(ended.task_id, (len(self._landed), ended.answer.change))
 
     def violations(self, job: JobState) -> Iterator[str]:

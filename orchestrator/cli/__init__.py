@@ -28,6 +28,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "plan": ("plan",),
     "retry": ("retry",),
     "tasks": ("tasks", "task"),
+    "talk": ("tell", "answer"),
     "output": ("output",),
     "undo": ("undo",),
     "publish": ("publish",),

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.jobs.job_results import (
     label_of,
     left_in_queue,
     open_conflicts,
+    open_questions,
     subject_of,
     tests_of,
     trouble_of,
@@ -149,6 +150,10 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
             if (answer := answer_of(state))
         ],
         "plan": job.planned.tasks if job.planned else None,
+        "questions": [
+            {"task_id": task_id, "question": one.number, "text": one.text}
+            for task_id, one in open_questions(job).items()
+        ],
         "retry_of": job.spec.retry.job if job.spec else "",
         "budget": job.spec.budget if job.spec else None,
         "spent": spent(job),
@@ -229,11 +234,20 @@ def _task_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
     if is_quiet and new.status is TaskStatus.DONE:
         return
     what = f"{new.task.role} {plain(label_of(new))}".rstrip()
-    if old is not None and new.task.round > old.task.round:
+    if new.question is not None and (old is None or old.question != new.question):
+        yield f"{what} asks: " + "\n".join(question_lines(new))
+    elif old is not None and new.task.round > old.task.round:
         yield f"{what}: round {new.task.round}" + (f": {_short(new.reason)}" if new.reason else "")
     elif (old is None or old.status is not new.status) and not new.status.is_open:
         said = new.reason or answer_of(new)
         yield f"{what}: {new.status}" + (f": {_short(said)}" if said else "")
+
+
+def question_lines(state: TaskState) -> Iterator[str]:
+    """Yield the open question of a task, and the command that answers it."""
+    if state.question is not None:
+        yield plain(state.question.text)
+        yield f'Answer it: convoy answer {state.task.task_id[:SHORT_ID]} "…"'
 
 
 def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
@@ -256,7 +270,7 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
         return "See `convoy doctor`"
     job = look.job
     waiting = [state for state in job.tasks.values() if state.status.is_open and not state.is_blocked]
-    tasks = [queued(state) for state in waiting if state.status is not TaskStatus.HUMAN]
+    tasks = [queued(state) for state in waiting if not state.waits_for_person]
     runners = {RUNNER_ROLE for state in waiting if state.status is TaskStatus.QUEUED}
     if absent := sorted({*runners, *(task.role for task in tasks)} - set(running)):
         return f"Is a worker of each role running? None is seen of {', '.join(absent)}. See `convoy doctor`"
@@ -267,6 +281,7 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
         *(_short(str(one)) for one in troubles_of(job) if one.status.is_open),
         *(line for _, line in agents),
         *(f"Waiting for {_work_of(task)}. See `convoy tasks`" for task in tasks),
+        *(f'An agent waits for: convoy answer {one[:SHORT_ID]} "…"' for one in open_questions(job)),
         *("A conflict waits for a person. See `convoy conflicts list`" for _ in waiting),
     ]
     return next(iter(causes), "No task is open. See `convoy doctor`")
@@ -359,6 +374,8 @@ def progress(look: Look, now: int, events: tuple[str, ...]) -> Table:
         grid.add_row("", Text(_short(str(trouble)), "yellow"))
     for path, strategy in list(open_conflicts(job).items())[:CONFLICTS_SHOWN]:
         grid.add_row("conflict", Text(f"{plain(path)}: {strategy}", "yellow"))
+    for task_id, question in list(open_questions(job).items())[:CONFLICTS_SHOWN]:
+        grid.add_row("question", Text(f"{task_id[:SHORT_ID]}: {_short(question.text)}", "yellow"))
     for line in events:
         grid.add_row("", Text(line, "dim"))
     return grid
@@ -403,6 +420,7 @@ def summary(
     for state in job.tasks.values():
         if answer := answer_of(state):
             yield "answer", f"{plain(subject_of(state.task))}: {plain(answer)}"
+        yield from zip(("question", ""), question_lines(state), strict=False)
     troubles = troubles_of(job)
     for trouble in [one for one in troubles if one.reason not in job.reason][:TROUBLES_SHOWN]:
         yield "trouble", _short(str(trouble))

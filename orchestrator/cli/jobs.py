@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from msgspec.structs import replace
 from rich.console import Console
 from rich.live import Live
 
@@ -57,6 +58,7 @@ from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, sh
 from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
 from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.processes.access import SUBMITTER, prepare_topics
+from codeconvoy.orchestrator.project.terminal import is_interactive
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -108,6 +110,14 @@ def run(
     quorum: QuorumOption = None,
     arbiter: ArbiterOption = None,
     output: OutputOption = Output.TEXT,
+    wait_for_answers: Annotated[
+        bool | None,
+        typer.Option(
+            "--wait-for-answers/--no-wait-for-answers",
+            help="Wait if an agent asks a question. Default: only at a terminal.",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
     """Run a job, and watch it to its end.
 
@@ -142,6 +152,7 @@ def run(
         include_uncommitted=include_uncommitted,
         no_preflight=no_preflight,
         no_gate=no_gate,
+        wait_for_answers=wait_for_answers,
     )
     spec = spec_of_arguments(what, options, load_settings().cache)
     run_spec(spec, output)
@@ -359,6 +370,7 @@ def _preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
 
     settings = load_settings()
     known = roles_of(settings)
+    job = replace(job, human=replace(job.human, at_terminal=is_interactive()))
     looked = preview(job, known, settings.cache)
     for warning in accept_warnings(looked.spec):
         stderr().print(f"Warning: {plain(warning)}", soft_wrap=True)
@@ -450,7 +462,7 @@ async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
             def show(before: Look | None, look: Look) -> None:
                 start = look.job.imported.start if look.job.imported else ""
                 for line in job_view.changes(before.job if before else None, look.job):
-                    if line == plain(start):  # stays on the screen, above the view
+                    if line == plain(start) or "\n" in line:  # these stay on the screen, above the view
                         console.print(line, soft_wrap=True)
                     else:
                         lines.append(line)

@@ -38,6 +38,7 @@ class RunOptions:
     quorum: int | None = None
     arbiter: str | None = None
     no_gate: bool = False
+    wait_for_answers: bool | None = None
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -52,6 +53,9 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         spec = spec_of_file(Path(arguments[0]), options, cache)
     else:
         raise _no_job_file(arguments)
+    if options.wait_for_answers is not None:
+        human = msgspec.structs.replace(spec.human, wait_for_answers=options.wait_for_answers)
+        spec = msgspec.structs.replace(spec, human=human)
     spec = msgspec.structs.replace(spec, accept=_accept_of(spec.accept, options))
     return msgspec.structs.replace(
         spec, preflight=spec.preflight and not options.no_preflight, gate=spec.gate and not options.no_gate

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Annotated, Any
 
+import msgspec
 import typer
 
 from codeconvoy.orchestrator.cli.common import (
@@ -23,10 +24,11 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.cli.gate_view import gate_lines, queue_places
-from codeconvoy.orchestrator.cli.job_view import unique_length
+from codeconvoy.orchestrator.cli.job_view import question_lines, unique_length
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, turns_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, follow_transcript, turns_of
 from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue
 from codeconvoy.orchestrator.jobs.gate_status import read_gate
 from codeconvoy.orchestrator.jobs.job_results import (
@@ -37,11 +39,14 @@ from codeconvoy.orchestrator.jobs.job_results import (
     needs_of,
     trouble_of,
 )
+from codeconvoy.orchestrator.local.leases import has_fleet
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.llm.prompt_store import TranscriptEntry
 
 SHORT = 12
 """Characters of a hash that are shown."""
@@ -128,15 +133,24 @@ def show(
         typer.Option("--diff", help="Print only the edits of its coding agent, for `git apply`."),
     ] = False,
     output: OutputOption = Output.TEXT,
+    follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Print its agent's conversation until the task ends.")
+    ] = False,
 ) -> None:
     """Show a task, its model calls, or what its agent has edited.
 
     ```sh
     convoy task show 5f0c81
+    convoy task show 5f0c81 --follow
     convoy task show 5f0c81 --prompts | less
     convoy task show 5f0c81 --diff > left.patch
     ```
     """
+    if follow and (diff or prompts):
+        raise BadInput("--follow", "it can't be combined with --diff or --prompts", "Use one of them")
+    if follow:
+        _follow(task, output)
+        return
     if diff:
         _show_diff(task, output)
         return
@@ -151,6 +165,41 @@ def show(
         return
     for line in (*task_lines(job, state, turns), *(turn_lines(turns, texts=prompts))):
         stdout().print(plain(line), soft_wrap=True)
+
+
+def _follow(task: str, output: Output) -> None:
+    was_down = not has_fleet(load_settings())
+
+    async def work(fleet: Fleet) -> None:
+        job, state = await find_task(fleet.jobs(), task)
+        is_empty = True
+        async for news in follow_transcript(fleet, state.task):
+            if isinstance(news, TranscriptEntry):
+                is_empty = False
+                _print_entry(msgspec.structs.asdict(news), output)
+                continue
+            status = f"{news.status}: {news.reason}" if news.reason else news.status
+            text = "\n".join((status, *question_lines(news)))
+            _print_entry(
+                {"at": fleet.now(), "round": news.task.round, "kind": "status", "text": text}, output
+            )
+            if was_down and news.status.is_open:
+                remedy = f"Continue it: convoy retry {job.job_id}"
+                raise Unavailable("fleet", f"none is working on job {job.job_id}", remedy)
+        if is_empty:
+            stderr().print(
+                "Note: no conversation is stored. No coding agent has run, or Redis has dropped it"
+            )
+
+    with_fleet(work)
+
+
+def _print_entry(entry: dict[str, Any], output: Output) -> None:
+    if output is Output.JSON:
+        print_json(entry)
+        return
+    head = f"{datetime.fromtimestamp(entry['at'] / 1000).astimezone():%H:%M:%S} {entry['kind']:<7}"
+    stdout().print(head + plain(entry["text"]).replace("\n", "\n" + " " * len(head)), soft_wrap=True)
 
 
 def _show_diff(task: str, output: Output) -> None:
@@ -226,6 +275,9 @@ def task_json(job: JobState, state: TaskState) -> dict[str, Any]:
         "trouble": trouble_of(state),
         "changed": state.changed,
         "answer": answer_of(state),
+        "question": state.question,
+        "messages": task.messages,
+        "delivered": state.delivered,
         "deadline": max(0, state.deadline),
     }
 
@@ -244,6 +296,10 @@ def task_lines(job: JobState, state: TaskState, turns: Sequence[ModelCall]) -> I
     yield f"job     {task.job_id}  {job.status}"
     if answer := answer_of(state):
         yield f"answer  {answer}"
+    for message in task.messages:
+        yield f"message {message.by or 'convoy'}: {message.text}"
+    for name, line in zip(("asks", ""), question_lines(state), strict=False):
+        yield f"{name:<8}{line}"
     yield f"calls   {calls}"
 
 

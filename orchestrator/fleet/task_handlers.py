@@ -104,6 +104,8 @@ def _coding_agent_handler(
         parts.agent_id,
         parts.redact,
         UserSetup(os.environ, parts.own_machine),
+        jobs=parts.jobs,
+        transcripts=parts.transcripts,
         lens=role.lens,
     )
     return parts.handler(CodingAgentTasks(tools))

@@ -18,6 +18,7 @@ from codeconvoy.workers.bus.protocol import Producer, Reader
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.identity_settings import IdentitySettings
+from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.projection.projector import RESULTS
 from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
@@ -64,6 +65,8 @@ class WorkerParts:
     """In whose name git workers commit and sign."""
     gate_checks: int = 1
     """Checks that a runner starts side by side for the gate of one workspace."""
+    transcripts: RedisPrompts | None = None
+    """None: the fleet keeps no conversations."""
 
     @classmethod
     def of(cls, fleet: Fleet, agent_id: str, waiters: ChangeWaiters | None = None) -> Self:
@@ -84,6 +87,7 @@ class WorkerParts:
             redis_prefix=fleet.redis_prefix,
             cache=fleet.cache,
             now=fleet.now,
+            transcripts=fleet.prompts() if fleet.keep.seconds else None,
             redact=fleet.redact,
             identity=fleet.identity,
             tracing=fleet.tracing,

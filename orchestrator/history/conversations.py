@@ -1,13 +1,17 @@
-"""Finds a task and its model calls, with prompts and replies while they are kept."""
+"""Finds a task, its transcript and its model calls, with prompts and replies while they are kept."""
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, PromptStore
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, PromptStore, TranscriptEntry
 from codeconvoy.workers.projection.protocol import Jobs
 
+POLL_SECONDS = 0.5
 SHOWN = 5
 """Tasks that a message names."""
 
@@ -27,7 +31,11 @@ async def find_task(projection: Jobs, prefix: str) -> tuple[JobState, TaskState]
     Raises:
         BadInput: there is none, or there are several.
     """
-    jobs = await projection.jobs()
+    return task_in(await projection.jobs(), prefix)
+
+
+def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]:
+    """Do what `find_task` does, for jobs that are loaded already."""
     for job in jobs if prefix else ():  # an `id` of a job file means the latest job that has it
         if named := next((state for state in job.tasks.values() if state.name == prefix), None):
             return job, named
@@ -62,3 +70,19 @@ async def turns_of(store: PromptStore, workspace: str, task_id: str) -> Sequence
         )
         for call in await store.calls(workspace, task_id)
     ]
+
+
+async def follow_transcript(fleet: Fleet, task: Task) -> AsyncIterator[TranscriptEntry | TaskState]:
+    """Yield the conversation of a task's agent from its start, and each new status, until the task ends."""
+    store, cursor, known = fleet.prompts(), "", None
+    while (job := await fleet.jobs().job(task.job_id)) is not None:
+        # The transcript is read second, since it is complete before the task ends.
+        entries, cursor = await store.transcript(task.workspace, task.task_id, cursor)
+        for entry in entries:
+            yield entry
+        state = job.tasks[task.task_id]
+        if known != (known := (state.task.round, state.status)):
+            yield state
+        if not state.status.is_open:
+            return
+        await asyncio.sleep(POLL_SECONDS)

@@ -1,4 +1,4 @@
-"""Parses a submission: one job as JSON, with the fields of a job file."""
+"""Parses a submission: one command, or one job with the fields of a job file, as JSON."""
 
 import json
 from collections.abc import Sequence
@@ -17,6 +17,15 @@ def parse_json(text: bytes) -> JobSpec:
     Raises:
         BadInput: it is no JSON or no job; the field is the part that is wrong.
     """
+    return as_spec(decode_submission(text))
+
+
+def decode_submission(text: bytes) -> object:
+    """Return the JSON value of a submission.
+
+    Raises:
+        BadInput: it is too large, or not one JSON value.
+    """
     if len(text) > MAX_BYTES:
         reason = f"it has {len(text):,} bytes, more than {MAX_BYTES:,}"
         raise BadInput("job", reason, "Use globs instead of long lists")
@@ -25,7 +34,7 @@ def parse_json(text: bytes) -> JobSpec:
     raw = _decoded(text)
     if isinstance(raw, list):
         raise BadInput("job", "it is an array", "Submit each job as a record of its own: `jq -c '.[]'`")
-    return as_spec(raw)
+    return raw
 
 
 def _decoded(text: bytes) -> Any:

@@ -9,6 +9,7 @@ from codeconvoy.schemas.job.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Tested, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork, RevertWork, Task, TestWork
 
@@ -116,6 +117,11 @@ def open_conflicts(job: JobState) -> dict[str, Strategy]:
         elif state.status.is_open and state.strategy is not None:
             found[subject_of(state.task)] = state.strategy
     return found
+
+
+def open_questions(job: JobState) -> dict[str, AgentQuestion]:
+    """Return the questions that have no answer, by task id."""
+    return {task_id: state.question for task_id, state in job.tasks.items() if state.question}
 
 
 def answer_of(state: TaskState) -> str:

@@ -8,15 +8,17 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.orchestrator.jobs.submissions import submitted_job
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput, Unencodable
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say
+from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
 from codeconvoy.schemas.job.waits import due_facts, next_wait
 from codeconvoy.schemas.job.work_kinds import lane_of
-from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted
+from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import PRIORITY_HEADER
@@ -62,10 +64,23 @@ class Orchestrator(JobConsumer):
                 case Say(payload=payload):
                     outputs += self._facts(job, [payload], now)
                 case AnswerSubmission(submission=submission, refusal=refusal):
-                    answer = answer_to(submission, refusal or job.job_id)
-                    key = key_text(submission.key)
-                    outputs.append(Outgoing(self._topics.submission_answers, key, answer))
+                    outputs.append(self._answer(submission, refusal or job.job_id))
+                case StartFollowUp():
+                    outputs.append(self._follow_up(command, now))
         return outputs
+
+    def _answer(self, submission: Submission, outcome: str | Refusal) -> Outgoing:
+        answer = answer_to(submission, outcome)
+        return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
+
+    def _follow_up(self, command: StartFollowUp, now: int) -> Outgoing:
+        job_id = ids.job_id(command.spec.retry.follow_up.encode(), 0, 0)
+        fact = submitted_job(job_id, command.spec, command.submission, now)
+        try:
+            return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
+        except Unencodable as error:
+            reason = f"its follow-up fits into no record: {error}"
+            return self._answer(command.submission, Refusal(field="text", reason=reason, remedy="Shorten it"))
 
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
         """A task on its queue. One that fits into no record is given up, as if its worker had done so."""

@@ -12,11 +12,16 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.drafts import rescue_id
 from codeconvoy.orchestrator.jobs.job_results import files_taken_back, needs_of
+from codeconvoy.orchestrator.jobs.talking import latest_tasks
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.talk import without_answer
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec
-from codeconvoy.schemas.tasks import EditWork, ImportWork
+from codeconvoy.schemas.persistent_map import PersistentMap
+from codeconvoy.schemas.tasks import EditWork
 
 
 def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
@@ -29,6 +34,7 @@ def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
 
 async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> JobSpec:
     """Return the job that continues an ended one, with a budget of `usd` or else the same amount again."""
+    job = _with_follow_ups(job, await fleet.jobs().jobs())
     assert job.spec is not None, "only a submitted job can be retried"
     changes = await fleet.workspaces().changes(job.spec.workspace, job.since) if job.units else ()
     without_drafts = {name for name, role in fleet.roles.items() if role.needs_path}
@@ -36,6 +42,24 @@ async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> J
         job, job.spec, files_taken_back(job), {one.task_id for one in changes}, without_drafts
     ).plan()
     return spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
+
+
+def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:
+    """Return a job whose tasks are as far as their follow-ups have got, so that no work is done twice.
+
+    Raises:
+        BadInput: a follow-up is still running.
+    """
+    tasks, units = dict(job.tasks.items()), dict(job.units.items())
+    for task_id, (later, state) in latest_tasks(jobs).items():
+        if task_id in tasks and later.spec and later.spec.retry.follow_up and later.job_id != job.job_id:
+            if not later.ended:
+                remedy = f"Wait for it: convoy watch {later.job_id}"
+                raise BadInput("job", f"job {later.job_id} continues task {task_id}", remedy)
+            own = tasks[task_id]
+            tasks[task_id] = replace(state, name=own.name, needs=own.needs)
+            units[own.unit] = replace(units[own.unit], stage=later.units[state.unit].stage)
+    return replace(job, tasks=PersistentMap(tasks), units=PersistentMap(units))
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +80,7 @@ class _Leftovers:
         job, spec = self.job, self.spec
         units = sorted(job.units.values(), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
-            return self._with_free_choice(replace(spec, retry=replace(spec.retry, job=job.job_id)))
+            return with_free_choice(job, replace(spec, retry=replace(spec.retry, job=job.job_id)))
         unfinished = [unit for unit in units if not self._is_finished(unit)]
         tasks: list[TaskSpec] = []
         retried: list[RetriedTask] = []
@@ -65,22 +89,13 @@ class _Leftovers:
                 if earlier != RetriedTask(index=0):  # a submission has no room for thousands of empty entries
                     retried.append(replace(earlier, index=len(tasks)))
                 tasks.append(task)
-        retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried))
+        retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried), follow_up=spec.retry.follow_up)
         left = {task.id for task in tasks}
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
-        spec = replace(
-            spec, files=(), exclude=(), planner="", plans_goals=False, tasks=tuple(tasks), retry=retry
-        )
+        spec = with_tasks(spec, tasks, retry)
         # Landed edits can be reviewed, checked and published only in the workspace that holds them.
         has_landed_work = not unfinished or any(task.changed for task in retried)
-        return spec if has_landed_work else self._with_free_choice(spec)
-
-    def _with_free_choice(self, spec: JobSpec) -> JobSpec:
-        """If the fleet chose the workspace, let it choose again: the branch may be merged or deleted."""
-        works = (state.task.work for state in self.job.tasks.values())
-        if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
-            return spec
-        return replace(spec, workspace="", retry=replace(spec.retry, since=-1))
+        return spec if has_landed_work else with_free_choice(job, spec)
 
     def _is_finished(self, unit: Unit) -> bool:
         if not unit.path:
@@ -91,7 +106,11 @@ class _Leftovers:
 
     def _is_done(self, state: TaskState) -> bool:
         has_landed = state.status is TaskStatus.DONE or rescue_id(state.task) in self.landed
-        return has_landed and not self.taken_back.get(state.task.task_id)
+        return (
+            has_landed
+            and not (state.status is TaskStatus.DONE and state.unread)
+            and not self.taken_back.get(state.task.task_id)
+        )
 
     def _tasks_of(self, unit: Unit) -> Iterator[tuple[TaskSpec, RetriedTask]]:
         is_finished = self._is_finished(unit)
@@ -110,7 +129,7 @@ class _Leftovers:
             earlier = RetriedTask(index=0, is_done=is_finished)
             if isinstance(work, EditWork):
                 spec = replace(spec, also=work.also, writes=work.writes)
-                yield spec, earlier if is_finished else self._progress_of(unit, state, work)
+                yield spec, earlier if is_finished and task.path else self._progress_of(unit, state, work)
             else:
                 yield replace(spec, kind=TaskKind.TEST), earlier
 
@@ -127,5 +146,6 @@ class _Leftovers:
             continues=(task.task_id, *work.continues) if has_work else (),
             changed=changed,
             is_done=is_done,
+            messages=without_answer(state).task.messages,
             feedback="" if is_done else feedback[:MAX_REASON_CHARS],
         )

@@ -1,4 +1,4 @@
-"""Accepts jobs from anybody. Reads `submissions`, answers on `submissions.answers`.
+"""Accepts jobs and commands from anybody. Reads `submissions`, answers on `submissions.answers`.
 
 A submission that is no job is answered here. Of all others the job's fold decides: they may name a job that
 exists, and whether one can begin is known once its repository has been read.
@@ -7,16 +7,19 @@ exists, and whether one can begin is known once its repository has been read.
 import logging
 from collections.abc import Mapping, Sequence
 
+import msgspec
 from typing_extensions import override
 
+from codeconvoy.orchestrator.jobs.commands import read_command
 from codeconvoy.orchestrator.jobs.job_file import check, check_absolute
-from codeconvoy.orchestrator.jobs.job_json import parse_json
+from codeconvoy.orchestrator.jobs.job_json import decode_submission, parse_json
 from codeconvoy.orchestrator.jobs.plans import resolve_planner
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.commands import action_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unencodable
-from codeconvoy.schemas.job_facts import JobFact, JobSubmitted, Submission
+from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.submissions import answer_to
@@ -42,6 +45,23 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
     check_absolute(spec)
     check(spec, roles)
     return spec
+
+
+def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) -> JobFact:
+    """Return the first fact of a job."""
+    submitted = JobSubmitted(
+        spec=spec,
+        submission=submission,
+        chooses_workspace=not spec.workspace,
+        has_preflight=spec.preflight,
+        may_use_gate=True,
+    )
+    return _fact(job_id, submitted, now)
+
+
+def _fact(job_id: str, payload: JobSubmitted | CommandSubmitted, now: int) -> JobFact:
+    fact_id = ids.derived("submitted", payload.submission.partition, payload.submission.offset)
+    return JobFact(fact_id=fact_id, job_id=job_id, timestamp=now, source=SUBMISSIONS, payload=payload)
 
 
 class Submissions(FoldConsumer[int]):
@@ -101,21 +121,15 @@ class Submissions(FoldConsumer[int]):
         if len(submission.key) > MAX_KEY_BYTES:
             reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
             raise BadInput("key", reason, "Use a shorter one")
-        job_id = ids.job_id(submission.key, submission.partition, submission.offset)
-        spec = read_job(value, self._roles)
-        fact = JobFact(
-            fact_id=ids.derived("submitted", submission.partition, submission.offset),
-            job_id=job_id,
-            timestamp=now,
-            source=SUBMISSIONS,
-            payload=JobSubmitted(
-                spec=spec,
-                submission=submission,
-                chooses_workspace=not spec.workspace,
-                has_preflight=spec.preflight,
-                may_use_gate=True,
-            ),
-        )
+        fields = decode_submission(value)
+        if isinstance(fields, dict) and "command" in fields:
+            command = read_command(fields)
+            job_id, action = command.job_id, action_of(command)
+            digest = ids.sha256(msgspec.json.encode(action))[:16]
+            fact = _fact(job_id, CommandSubmitted(submission=submission, action=action, digest=digest), now)
+        else:
+            job_id = ids.job_id(submission.key, submission.partition, submission.offset)
+            fact = submitted_job(job_id, read_job(value, self._roles), submission, now)
         try:
             return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
         except Unencodable as error:

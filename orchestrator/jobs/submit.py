@@ -7,7 +7,7 @@ import asyncio
 import getpass
 import os
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -116,25 +116,37 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False) -> s
         TooLarge: the job does not fit a record.
     """
     # If two users retry a job at the same moment, its work is still paid for once.
-    key = f"retry-{spec.retry.job}" if spec.retry.job else uuid.uuid4().hex
-    topics, seconds = fleet.topics, START_SECONDS if is_starting else ANSWER_SECONDS
-    counts = await fleet.bus.partition_counts([topics.submission_answers])
-    partition = partition_of(key, counts[topics.submission_answers])
-    answers = TopicPartition(topics.submission_answers, partition)
-    reader = fleet.bus.reader()
-    try:
-        _, end = await reader.watermarks(answers)
-        job_id = await write_submission(fleet, spec, key)
-        answer = await _answer(reader, answers, end, key, seconds)
-    finally:
-        await reader.close()
-    if answer is None and not await _is_known(fleet, job_id):
+    key = f"retry-{spec.retry.job}" if spec.retry.job else spec.retry.follow_up or uuid.uuid4().hex
+    job_id, seconds = ids.job_id(key.encode(), 0, 0), START_SECONDS if is_starting else ANSWER_SECONDS
+    accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds)
+    if accepted is None and not await _is_known(fleet, job_id):
         reason = f"no answer within {seconds:.0f} s"
         remedy = f"Check that `convoy orchestrator` runs. It will take the job: convoy watch {job_id}"
         raise Unavailable("orchestrator", reason, remedy)
+    return job_id
+
+
+async def request(
+    fleet: Fleet, key: str, send: Callable[[], Awaitable[object]], seconds: float
+) -> str | None:
+    """Call `send`, which submits a record under `key`. Return the job id of its answer; None if that is late.
+
+    Raises:
+        BadInput: the submission is refused.
+    """
+    topic = fleet.topics.submission_answers
+    counts = await fleet.bus.partition_counts([topic])
+    answers = TopicPartition(topic, partition_of(key, counts[topic]))
+    reader = fleet.bus.reader()
+    try:
+        _, end = await reader.watermarks(answers)
+        await send()
+        answer = await _answer(reader, answers, end, key, seconds)
+    finally:
+        await reader.close()
     if answer is not None and not answer.job_id:
         raise BadInput(answer.field, answer.reason, answer.remedy)
-    return job_id
+    return answer.job_id if answer else None
 
 
 async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:

@@ -56,11 +56,11 @@ _UNIONS: Mapping[type[Record], tuple[str, ...]] = {
     ProposalRecord: ("payload", "result"),
     StoredResult: ("proposal.payload", "result"),
     Event: ("payload",),
-    JobFact: ("payload", "result"),
+    JobFact: ("payload", "result", "action"),
     Task: ("work",),
     DeadLetter: (),
 }
-"""The fields of each kind that are unions of records, outermost first. Each is a field of the one before."""
+"""The fields of each kind that are unions of records, outermost first. Each is in the last one found."""
 
 _TAG = "-type"
 """The field in which a struct names its branch of a union."""
@@ -297,7 +297,7 @@ def _tag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:
         plain, name = _parent(plain, name)
         branch = plain.get(name)
         if not isinstance(branch, tuple):
-            return
+            continue
         tag, inner = branch
         inner[_TAG] = tag
         plain[name] = plain = inner
@@ -309,7 +309,7 @@ def _untag(plain: dict[str, Any], fields: tuple[str, ...]) -> None:
         plain, name = _parent(plain, name)
         inner = plain.get(name)
         if not isinstance(inner, dict):
-            return
+            continue
         plain[name] = (inner.pop(_TAG), inner)
         plain = inner
 

@@ -98,7 +98,7 @@ def _wait_for(
         ids.task_id(task.job_id, type(work).__name__, role, task.task_id, task.round) for role in roles
     )
     for task_id, role in zip(tasks, roles, strict=True):
-        step.send(task_id, role, "", work, unit=author.unit, goal=task.goal, author=task.task_id)
+        step.send(task_id, role, "", work, unit=author.unit, goal=task.amended_goal, author=task.task_id)
     step.put_task(replace(author, acceptance=replace(acceptance, tasks=tasks)))
 
 

@@ -8,6 +8,7 @@ from codeconvoy.schemas.job.ends import ask_to_close, give_up
 from codeconvoy.schemas.job.gate import on_late_gate
 from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Propose, Step, queued
+from codeconvoy.schemas.job.talk import end_wait, without_answer
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobStatus, MergeBegun, TaskDelayed, TaskDispatched
 from codeconvoy.schemas.proposals import Unmerged
 from codeconvoy.schemas.votes import PERSON
@@ -55,6 +56,9 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
     if state is None or not 0 <= state.deadline <= timestamp:
         return
     step.change(passed=max(job.passed, state.deadline))
+    if state.status is TaskStatus.ASKING:
+        end_wait(step, without_answer(state))
+        return
     if state.status is TaskStatus.MERGING:
         _on_late_merge(step, state)
         return

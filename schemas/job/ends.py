@@ -9,7 +9,7 @@ are paid for, end first.
     status            when
     succeeded         every unit is done, and the check (if any) passed
     partial           some units failed, others are done or left changes; or files changed faster than they
-                      could be reviewed and tested
+                      could be reviewed and tested; or a question has no answer
     failed            no unit is done, or the check failed, or the job could not begin
     cancelled, timed_out, budget_exhausted   as they say
 """
@@ -120,7 +120,8 @@ def _outcome(step: Step) -> tuple[JobStatus, str]:
         parts.append(f"tests: {tests}"[:MAX_REASON_CHARS])
     if not failed:
         return JobStatus.SUCCEEDED, "; ".join(parts)
-    some = done > 0 or any(_left_changes(step, unit) for unit in failed)
+    has_question = any(state.question for state in step.tasks.values())
+    some = done > 0 or has_question or any(_left_changes(step, unit) for unit in failed)
     return (JobStatus.PARTIAL if some else JobStatus.FAILED), "; ".join(parts)
 
 

@@ -32,13 +32,15 @@ from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import Happening, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Command, Step, more, strategies_for
-from codeconvoy.schemas.job.voting import on_vote_cast
+from codeconvoy.schemas.job.talk import deliver_messages, give_up_questions, on_asked
+from codeconvoy.schemas.job.task_commands import on_command
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import (
     CallBegun,
     CallEnded,
     CancelRequested,
     CloseAnswered,
+    CommandSubmitted,
     DeadlinePassed,
     FactPayload,
     JobFact,
@@ -52,16 +54,28 @@ from codeconvoy.schemas.job_facts import (
     TaskDelayed,
     TaskDispatched,
     TaskRestored,
-    VoteCast,
 )
-from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
-from codeconvoy.schemas.tasks import EarlierProposal, Task, TestWork
+from codeconvoy.schemas.results import (
+    Asked,
+    Checked,
+    Imported,
+    Planned,
+    Published,
+    Result,
+    Reviewed,
+    Tested,
+    Worked,
+)
+from codeconvoy.schemas.tasks import EarlierProposal, EditWork, Task, TestWork
 from codeconvoy.schemas.votes import PERSON
 
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     """The job after one more fact, and what is to be done about it."""
     step, payload = Step(job), fact.payload
+    if isinstance(payload, CommandSubmitted) and (job.spec is None or job.ended):
+        on_command(step, payload)  # it is answered, but must not create or change a job
+        return job, tuple(step.commands)
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
     if isinstance(payload, CallBegun | CallEnded):
@@ -81,7 +95,9 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
             step.change(status=payload.status, reason=payload.reason, submitted_at=submitted_at)
     elif job.spec is not None:
         _on_fact(step, payload, fact.timestamp)
+        deliver_messages(step)
         follow_needs(step, job)
+        give_up_questions(step)
         limit_agents(step)
         publish_landed(step)
         end_if_over(step)
@@ -101,9 +117,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             _on_answered(step, payload)
         case DeadlinePassed():
             on_deadline(step, payload, timestamp)
-        case VoteCast() if state := on_vote_cast(step, payload):
-            advance_acceptance(step, state.author)
-            advance(step, state.unit)
+        case CommandSubmitted():
+            on_command(step, payload)
         case TaskDelayed():
             on_delayed(step, payload)
         case CloseAnswered():
@@ -142,7 +157,11 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
     if fact.proposal >= 0 and (fact.changed or not has_landed):
         former = EarlierProposal(proposal=fact.proposal, has_landed=has_landed)
         state = msgspec.structs.replace(state, former=former)
-    if has_landed:
+    if isinstance(fact.result, Worked | Asked) and fact.result.delivered > state.delivered:
+        state = msgspec.structs.replace(state, delivered=fact.result.delivered)
+    if has_landed and isinstance(fact.result, Asked) and isinstance(state.task.work, EditWork):
+        on_asked(step, state, fact.result)
+    elif has_landed:
         _on_landed(step, state, fact)
     elif answer.check_output:
         _on_check_failed(step, state, answer)

@@ -34,6 +34,9 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
     if fact.submission == job.submission:
         return None
     if job.spec is not None and complete(fact.spec) != _as_submitted(job, job.spec):
+        if fact.spec.retry.follow_up:
+            reason = f"job {job.job_id} continues the task already"
+            return Refusal(field="task_id", reason=reason, remedy="Send the message to the task of that job")
         reason = f"it was used for job {job.job_id}, with another content"
         return Refusal(field="key", reason=reason, remedy=_NEW_KEY)
     if (refusal := _refusal_for(job, fact.submission)) is not None:

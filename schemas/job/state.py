@@ -19,6 +19,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import Trouble
 from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued, Submission
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.results import Imported, Planned, Published, Result
@@ -51,6 +52,8 @@ class TaskStatus(StrEnum):
     """Its deadline has passed. A result that is stored already is still taken."""
     HUMAN = "human"
     """The round waits for a person."""
+    ASKING = "asking"
+    """Its agent has asked a question, and has ended until there is an answer."""
     VOIDED = "voided"
     """Its round was given up, which `proposals` has not answered yet."""
     DONE = "done"
@@ -80,6 +83,7 @@ class Happening(StrEnum):
     ACCEPT = "accepted"
     AGAIN = "next round"
     ASK = "next round, by a person"
+    QUESTION = "agent asks"
     FAIL = "no round left"
     CANCEL = "job has given up"
 
@@ -91,6 +95,7 @@ _ANSWERED: Mapping[Happening, TaskStatus] = {
     Happening.REVIEW: TaskStatus.HELD,
     Happening.AGAIN: TaskStatus.DISPATCHED,
     Happening.ASK: TaskStatus.HUMAN,
+    Happening.QUESTION: TaskStatus.ASKING,
     Happening.FAIL: TaskStatus.FAILED,
     Happening.CANCEL: TaskStatus.CANCELLED,
 }
@@ -114,6 +119,7 @@ TRANSITIONS: Mapping[tuple[TaskStatus, Happening], TaskStatus] = {
     (TaskStatus.MERGING, Happening.LATE): TaskStatus.MERGING,
     (TaskStatus.LAST_CALL, Happening.LATE): TaskStatus.VOIDED,
     (TaskStatus.HUMAN, Happening.LATE): TaskStatus.VOIDED,
+    (TaskStatus.ASKING, Happening.LATE): TaskStatus.DISPATCHED,
     (TaskStatus.VOIDED, Happening.LATE): TaskStatus.VOIDED,
     **{(status, Happening.GIVE_UP): TaskStatus.VOIDED for status in _OPEN if status is not TaskStatus.VOIDED},
     **{(status, happening): to for status in _OPEN for happening, to in _ANSWERED.items()},
@@ -215,6 +221,17 @@ class TaskState(_State, frozen=True, kw_only=True):
     """The task whose held proposal this task tests or reviews."""
     free_rounds: int = 0
     """Rounds that don't count against the job's `max_rounds`."""
+    question: AgentQuestion | None = None
+    """Its agent's question, while that has no answer."""
+    delivered: int = 0
+    """The number of the last message that its agent has read."""
+    commands: Mapping[str, str] = {}
+    """The digests of the users' commands that it has taken, by an id of their key."""
+
+    @property
+    def unread(self) -> tuple[UserMessage, ...]:
+        """The messages that its agent had not read when its last round ended."""
+        return tuple(one for one in self.task.messages if one.number > self.delivered)
 
     @property
     def waits_for_needs(self) -> bool:
@@ -226,7 +243,7 @@ class TaskState(_State, frozen=True, kw_only=True):
         """Whether the round waits for a person, or for the void that ends the wait for a resolution."""
         is_personal = self.strategy is Strategy.HUMAN or self.task.role == PERSON
         is_given_up = self.status is TaskStatus.VOIDED and is_personal
-        return self.status is TaskStatus.HUMAN or is_given_up
+        return self.status in (TaskStatus.HUMAN, TaskStatus.ASKING) or is_given_up
 
 
 class Unit(_State, frozen=True, kw_only=True):
@@ -355,6 +372,10 @@ class JobState(_State, frozen=True, kw_only=True):
     """The id of the latest task that publishes while the job runs."""
     is_publish_due: bool = False
     """A change has landed through the gate since that task was dispatched."""
+    addressed: tuple[str, ...] = ()
+    """Tasks that may need another round for a message."""
+    has_questions: bool = False
+    """If false, no task waits for an answer."""
 
     @property
     def ended(self) -> bool:

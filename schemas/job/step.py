@@ -65,7 +65,14 @@ class AnswerSubmission(NamedTuple):
     refusal: Refusal | None
 
 
-Command = Dispatch | Propose | Say | AnswerSubmission
+class StartFollowUp(NamedTuple):
+    """Submit a job for a message that has come after the end. That job answers the submission."""
+
+    submission: Submission
+    spec: JobSpec
+
+
+Command = Dispatch | Propose | Say | AnswerSubmission | StartFollowUp
 
 
 class Step:
@@ -211,7 +218,7 @@ class Step:
         if earlier is not None:
             state = msgspec.structs.replace(state, changed=earlier.changed)
             if earlier.is_done:
-                self.move(state, Happening.LANDED, change=self.job.change)
+                self.move(state, Happening.LANDED, change=self.job.change, delivered=task.last_message)
                 return
         self.put_task(state)
         self.commands.append(Dispatch(state.task))
@@ -230,14 +237,23 @@ class Step:
         assert again is not None, "no round is begun before the last one was answered"
         self.commands.append(Dispatch(queued(again)))
 
+    def send_messages(self, state: TaskState) -> None:
+        """Dispatch the next round of a task for its new messages."""
+        if state.status is not TaskStatus.FAILED:  # the agent has dealt with all earlier feedback
+            work = msgspec.structs.replace(state.task.work, feedback=())
+            state = msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, work=work))
+        state = self._next_round(state, None)
+        self.move(state, Happening.AGAIN, merge=None, strategy=None, result=None, reason="", troubles=())
+        self.commands.append(Dispatch(state.task))
+
     def ask_person(self, state: TaskState, why: str) -> None:
         """Let a person resolve a task's conflict, in a round of its own."""
         state = self._next_round(state, why)
         self.move(state, Happening.ASK, strategy=Strategy.HUMAN, result=None, reason=why)
 
-    def _next_round(self, state: TaskState, why: str) -> TaskState:
+    def _next_round(self, state: TaskState, why: str | None) -> TaskState:
         task, work = state.task, state.task.work
-        if isinstance(work, EditWork | TestWork):
+        if why is not None and isinstance(work, EditWork | TestWork):
             feedback = (*work.feedback, why[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
             work = msgspec.structs.replace(work, feedback=feedback)
         task = msgspec.structs.replace(

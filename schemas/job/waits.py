@@ -73,7 +73,7 @@ def _patience(spec: JobSpec, state: TaskState) -> int:
             return spec.round_seconds + GRACE_SECONDS
         case TaskStatus.MERGING | TaskStatus.QUEUED:
             return (spec.round_seconds + GRACE_SECONDS) << min(state.reminders, MAX_DOUBLINGS)
-        case TaskStatus.HUMAN:
+        case TaskStatus.HUMAN | TaskStatus.ASKING:
             return spec.human.deadline_seconds
         case _:
             return GRACE_SECONDS

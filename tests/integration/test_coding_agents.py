@@ -11,8 +11,11 @@ import psutil
 import pytest
 
 from codeconvoy.orchestrator.fleet import fleet as connected
+from codeconvoy.orchestrator.jobs.commands import send_command
 from codeconvoy.orchestrator.jobs.drafts import draft_of
 from codeconvoy.orchestrator.jobs.job_file import load
+from codeconvoy.schemas.commands import AnswerCommand, TellCommand
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.agents.coding.messages import NUDGE
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
@@ -489,3 +492,65 @@ def test_a_planner_corrects_its_plan_in_its_session_and_survives_a_kill(place: P
     path = place.directory / "plan.yaml"
     fleet.convoy("plan", "--job", job_id, "--file", str(path)).good()
     assert [task.needs for task in load(path).tasks] == [("a",), ()]
+
+
+@pytest.mark.parametrize("role", REAL_ROLES)
+def test_an_agent_is_told_while_it_runs_and_after_the_end(place: Place, role: str) -> None:
+    held, fleet = Held(lambda asked: results(asked) == 1), place.fleet
+    place.server.model = held
+    job_id = fleet.submit(place.job({"role": role, "goal": "Count\nRUN expr 6 '*' 7 | tee -a count"}))
+    until(lambda: bool(held.held), "the agent is at work")
+    task_id, _, _ = state_of(fleet.wait_job(job_id, lambda job: bool(job.units), "it has tasks"), "Count")
+    following = fleet.begin("task", "show", task_id, "--follow", "-o", "json")
+    fleet.convoy("tell", task_id[:8], f"The key is {KEY}\nRUN echo told >> count").good()
+
+    def transcript() -> str:
+        return str(fleet.ask(lambda parts: parts.prompts().transcript(place.directory.name, task_id)))
+
+    until(lambda: "echo told" in transcript(), "the message reaches the running agent")
+    held.release.set()
+    assert fleet.ended(job_id).tasks[task_id].task.round == 1
+    followed = fleet.end(following).good().out
+    entries = [(one["kind"], one["text"]) for one in map(json.loads, followed.splitlines())]
+    for entry in (("output", "42"), ("agent", "The edit is done."), ("status", "done")):
+        assert entry in entries
+    assert KEY not in followed and entries.count(("output", "42")) == 1
+
+    for word in ("later", "last"):  # the first id leads to the latest conversation
+        text = f"Add {word}\nRUN echo {word} >> count"
+        ended = fleet.convoy("tell", task_id, text, "--budget", "9", "-o", "json").good().json()
+    assert ended["budget"]["usd"] == 9 and ended["spent"]["calls"] == 2
+    assert place.files(ended["branch"])["count"] == b"42\ntold\nlater\nlast\n"
+    titles = git(place.directory / "repo", "log", "-3", "--format=%s", ended["branch"])
+    assert titles.splitlines() == ["Add last", "Add later", "Count"]
+
+
+def test_questions_of_an_ended_job_are_answered_by_json_and_left_to_a_retry(place: Place) -> None:
+    def asking(name: str) -> dict[str, Any]:
+        ask = f"echo draft >> {name}; printf 'QUESTION: Which?\\nSay.\\n'"
+        return sed(f"grep -A1 '^The user.s answer' ~/told >> {name} || {{ {ask}; }}", id=name)
+
+    fleet = place.fleet
+    ended = fleet.run_job(place.job(asking("a"), asking("b"), sed("cat a b > c", needs=["a", "b"])))
+    assert (ended["status"], ended["commits"]) == ("partial", 0)
+    assert [one["text"] for one in ended["questions"]] == ["Which?\nSay."] * 2
+    about = {"job_id": ended["job_id"], "task_id": ended["questions"][0]["task_id"]}
+    assert f"convoy answer {about['task_id'][:8]}" in fleet.convoy("watch", ended["job_id"]).out
+
+    answer = partial(send_command, command=AnswerCommand(**about, question=1, text="blue"))
+    (follow_up,) = {fleet.ask(answer), fleet.ask(answer)}
+    assert fleet.ended(follow_up).status == "succeeded"
+    for command, reason in (
+        (AnswerCommand(**about, question=1, text="red"), f"job {follow_up} continues the task"),
+        (TellCommand(job_id="unknown", task_id="t", text="red"), "there is no job"),
+    ):
+        with pytest.raises(BadInput, match=reason):
+            fleet.ask(partial(send_command, command=command))
+    assert "has no open question" in fleet.convoy("answer", about["task_id"], "red").err
+
+    retried = fleet.convoy("retry", ended["job_id"], "-o", "json").good().json()
+    assert retried["tasks"]["sed"] == {"done": 2}
+    both = place.files(retried["branch"])["c"]
+    assert [both.count(word) for word in (b"draft", b"blue", b"Nobody has answered")] == [2, 1, 1]
+    report = fleet.audit()
+    assert report.clean, report.as_json()

@@ -56,7 +56,7 @@ def editor(asked: Asked) -> Said:
     done = results(asked)
     if done < len(steps):
         return Said("", call=steps[done])
-    last = next(iter(_LAST.finditer(wanted)), None)
+    last = next(reversed([*_LAST.finditer(wanted)]), None)
     if last is None:
         return Said(DONE)
     return Said(last[1]) if last[1] else Said("I can't help with that.", stop="refused")

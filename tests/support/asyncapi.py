@@ -6,14 +6,14 @@
 import inspect
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 import yaml
 
 from codeconvoy.orchestrator.operations.dead_letters import kind_of
 from codeconvoy.orchestrator.processes.access import SUBMITTER, Access, access_by_process
-from codeconvoy.schemas import answers, events, job_spec, submissions
+from codeconvoy.schemas import answers, commands, events, job_spec, messages, submissions
 from codeconvoy.schemas.encoding.codec import FILES
 from codeconvoy.schemas.job.state import MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_spec import JobSpec
@@ -34,7 +34,10 @@ CHANNELS = {
 }
 """The attribute of `Topics` for each topic but the queues of roles."""
 QUEUES = "tasks"
-JSON_RECORDS = {TOPICS.submissions: JobSpec, TOPICS.submission_answers: SubmissionAnswer}
+JSON_RECORDS = {
+    TOPICS.submissions: (JobSpec, *get_args(commands.TaskCommand)),
+    TOPICS.submission_answers: (SubmissionAnswer,),
+}
 AVRO = "application/vnd.apache.avro;version=1.9.0"
 DESCRIPTION = f"""\
 The topics of a fleet with the prefix `{TOPICS.prefix}` (CONVOY_PREFIX). Programs write only
@@ -94,8 +97,9 @@ def _typed(key: str, value: str) -> Any:
 
 def _message(topic: str, key: str) -> dict[str, Any]:
     bindings = {"kafka": {"key": {"type": "string", "description": key}, "bindingVersion": "0.5.0"}}
-    if record := JSON_RECORDS.get(topic):
-        payload: dict[str, Any] = {"$ref": f"#/components/schemas/{record.__name__}"}
+    if records := JSON_RECORDS.get(topic):
+        refs = [{"$ref": f"#/components/schemas/{record.__name__}"} for record in records]
+        payload: dict[str, Any] = {"oneOf": refs} if len(refs) > 1 else refs[0]
         return {"contentType": "application/json", "payload": payload, "bindings": bindings}
     if topic == TOPICS.dead_letters:
         return {"contentType": "application/octet-stream", "bindings": bindings}
@@ -135,9 +139,9 @@ def _operation(action: str, channel: str, groups: tuple[str, ...]) -> dict[str, 
 def _schemas() -> dict[str, Any]:
     """The JSON Schemas of what is JSON, with the docstrings of the fields."""
     _, found = msgspec.json.schema_components(
-        tuple(JSON_RECORDS.values()), ref_template="#/components/schemas/{name}"
+        sum(JSON_RECORDS.values(), ()), ref_template="#/components/schemas/{name}"
     )
-    modules = (job_spec, submissions, events, answers)
+    modules = (commands, messages, job_spec, submissions, events, answers)
     for name, schema in found.items():
         cls = next(getattr(module, name) for module in modules if hasattr(module, name))
         if "properties" in schema:

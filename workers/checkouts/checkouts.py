@@ -1,18 +1,18 @@
 """Makes checkouts of workspaces. One object serves all agents of a process."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.proposals import Edit, Proposed, StoredResult
+from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed, StoredResult
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.draft_rebase import Rebased, rebase_draft
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict, with_edits
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import Workspaces
+from codeconvoy.workers.projection.protocol import Change, Workspaces
 
 _MAX_LABEL = 80
 _AT_ONCE = 2
@@ -72,9 +72,9 @@ class Checkouts:
         if not isinstance(draft, Proposed):
             return await self.open(workspace, path, number), {}
         number = max(number, draft.snapshot)
-        changes = await self._files.workspaces.changes(workspace, draft.snapshot, number)
-        # A conflict is resolved in the same round, or by a person in a later one.
-        has_landed = any(one.task_id == record.task_id and one.round >= record.round for one in changes)
+        has_landed = _has_landed(
+            record, await self._files.workspaces.changes(workspace, draft.snapshot, number)
+        )
         tree = await self.snapshots.read(workspace, draft.snapshot)
         edits = [file_change(edit, tree) for edit in draft.edits]
         checkout = await self._write(workspace, path, with_edits(tree, edits if has_landed else ()))
@@ -105,6 +105,8 @@ class Checkouts:
         old = await self.snapshots.read(record.workspace, draft.snapshot)
         new = await self.snapshots.read(workspace, number)
         edits = [file_change(edit, old) for edit in draft.edits]
+        if _has_landed(record, await self._files.workspaces.changes(record.workspace, draft.snapshot)):
+            old, edits = with_edits(old, edits), []  # people may have changed or dropped that work since
         return await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
 
     async def _write(self, workspace: str, path: Path, tree: SnapshotTree) -> Checkout:
@@ -139,3 +141,8 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
     if content is None and edit.result is not None:  # only the mode has changed
         content = tree.contents.read(edit.result.blob)
     return FileChange(edit.path, edit.base, edit.result, content)
+
+
+def _has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
+    # A conflict is resolved in the same round, or by a person in a later one.
+    return any(one.task_id == draft.task_id and one.round >= draft.round for one in changes)

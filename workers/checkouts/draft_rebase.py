@@ -34,7 +34,7 @@ def rebase_draft(
             contents = (new if path in move.files else mine).contents
             content = None if entry is None else contents.read(entry.blob)
             rebased.append(Edit(path=path, base=new.files.get(path), result=entry, content=content))
-    used = {*draft.reads, *(read.path for read in draft.earlier), *(edit.path for edit in edits)}
+    used = {*draft.reads, *(read.path for read in draft.earlier), *(edit.path for edit in draft.edits)}
     changed = sorted(used & move.files.keys())
     if session is not None:
         # What the agent writes from memory must not undo the newer versions.

@@ -6,8 +6,11 @@ where it grows over its room. The logs hold hashes alone, so nothing that decide
 lose it at any moment, and nobody rebuilds it.
 """
 
+import uuid
 import zlib
+from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 from hashlib import sha256
 from typing import Any, Protocol, TypeVar, cast
 
@@ -28,6 +31,9 @@ MAX_PLAIN_BYTES = 64 * 2**20
 """Of one text before that."""
 MAX_CALLS = 200
 """Of one task, the latest; some hundreds of bytes each."""
+MAX_BATCHES = 2_000
+"""Batches of one task's transcript that are kept, the latest ones."""
+_RECENT_BATCHES = 8
 _LEVEL = 3
 _FORGET_BATCH = 1_000
 
@@ -134,6 +140,28 @@ class KeptCall(msgspec.Struct, frozen=True, kw_only=True):
     """It was answered by the reply to the same prompt, given before: nothing was paid for it."""
 
 
+class EntryKind(StrEnum):
+    """The source of a text in a coding agent's conversation."""
+
+    PROMPT = "prompt"
+    AGENT = "agent"
+    TOOL = "tool"
+    OUTPUT = "output"
+
+
+class TranscriptEntry(msgspec.Struct, frozen=True, kw_only=True):
+    """One text in the conversation of a coding agent."""
+
+    at: int
+    """Milliseconds since the epoch."""
+    round: int
+    kind: EntryKind
+    text: str
+
+
+_BATCHES = msgspec.msgpack.Decoder(tuple[str, tuple[TranscriptEntry, ...]])
+
+
 class PromptStore(Protocol):
     """Where conversations are kept. Every call may raise Unavailable."""
 
@@ -194,11 +222,35 @@ class RedisPrompts(PromptStore):
     async def reply(self, workspace: str, sha: str) -> str | None:
         return await self._text(workspace, sha, str)
 
+    async def add_to_transcript(
+        self, workspace: str, task_id: str, entries: Sequence[TranscriptEntry]
+    ) -> None:
+        """Append a batch of entries to the transcript of a task."""
+        batch = zlib.compress(msgspec.msgpack.encode((uuid.uuid4().hex, entries)), _LEVEL)
+        args: list[bytes | int] = [self._keep.seconds, self._keep.megabytes * 2**20, MAX_BATCHES, batch]
+        with reached():
+            await self._put(keys=[*self._accounts(), self._key("transcript", workspace, task_id)], args=args)
+
+    async def transcript(
+        self, workspace: str, task_id: str, cursor: str = ""
+    ) -> tuple[Sequence[TranscriptEntry], str]:
+        """Return the entries of a task's transcript that follow a cursor, and the next cursor."""
+        key = self._key("transcript", workspace, task_id)
+        for start in (-_RECENT_BATCHES, 0) if cursor else (0,):
+            with reached():
+                found = await cast("Any", self._redis.lrange(key, start, -1))
+            batches = dict(_BATCHES.decode(zlib.decompress(raw)) for raw in found)
+            if cursor in batches:
+                break
+        names = list(batches)
+        new = names[names.index(cursor) + 1 :] if cursor in batches else names
+        return [entry for name in new for entry in batches[name]], new[-1] if new else cursor
+
     @override
     async def forget(self, workspace: str) -> int:
         found: list[bytes] = []
         with reached():
-            for kind in ("text", "calls"):
+            for kind in ("text", "calls", "transcript"):
                 pattern = self._key(kind, workspace, "*")
                 found += [key async for key in self._redis.scan_iter(match=pattern, count=_FORGET_BATCH)]
             for first in range(0, len(found), _FORGET_BATCH):

@@ -4,6 +4,7 @@
     o:JOB PART      the spec, what the import, the planner and git have answered, and the ledger
     k:JOB NUMBER    each task
     u:JOB NUMBER    each unit
+    m:JOB TASK      a copy of the messages to a task, which its worker polls
 
 So what a fact writes does not grow with the size of its job.
 """
@@ -17,11 +18,12 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.schemas.results import Imported, Planned, Published
 from codeconvoy.workers.store.reads import ReadFields
 
-_HEADER, _PART, _TASK, _UNIT = "j:", "o:", "k:", "u:"
+_HEADER, _PART, _TASK, _UNIT, _MESSAGES = "j:", "o:", "k:", "u:", "m:"
 _PARTS: Mapping[str, type[msgspec.Struct]] = {
     "spec": JobSpec,
     "imported": Imported,
@@ -75,6 +77,16 @@ def imported_in(raw: bytes | None) -> Imported | None:
     return msgspec.msgpack.decode(raw, type=Imported | None) if raw is not None else None
 
 
+def messages_field(job_id: str, task_id: str) -> str:
+    """The name of the field that holds the messages to a task."""
+    return _field(_MESSAGES, job_id, task_id)
+
+
+def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
+    """The messages that the field holds."""
+    return msgspec.msgpack.decode(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
+
+
 def key_of(field: str) -> str:
     """The id of the job that a field is about."""
     return field.partition(":")[2].partition("\x1f")[0]
@@ -104,6 +116,8 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
             changes[_field(_PART, job_id, name)] = _pack(part)
     for state in _changed(after.tasks, before.tasks if before else None):
         changes[_field(_TASK, job_id, state.number)] = _pack(state)
+        if messages := state.task.messages:
+            changes[messages_field(job_id, state.task.task_id)] = _pack(messages)
     for unit in _changed(after.units, before.units if before else None):
         changes[_field(_UNIT, job_id, unit.number)] = _pack(unit)
     return changes

@@ -7,6 +7,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.projection import job_fields as job_states
@@ -42,6 +43,11 @@ class StoredJobs(Jobs):
     async def imported(self, job_id: str) -> Imported | None:
         (raw,) = await self._reading(job_id)([job_states.imported_field(job_id)])
         return job_states.imported_in(raw)
+
+    @override
+    async def messages(self, job_id: str, task_id: str) -> Sequence[UserMessage]:
+        (raw,) = await self._reading(job_id)([job_states.messages_field(job_id, task_id)])
+        return job_states.messages_in(raw)
 
     @override
     async def ledger(self, job_id: str, after: int) -> Ledger:

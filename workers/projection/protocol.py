@@ -14,6 +14,7 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.gate_records import Stamp
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, StoredResult
 from codeconvoy.schemas.results import Imported, Published
 from codeconvoy.schemas.workspace.landing import Changed, Needs
@@ -194,6 +195,10 @@ class Jobs(Protocol):
 
     async def imported(self, job_id: str) -> Imported | None:
         """What the job was told when its repository was read; None before that."""
+        ...
+
+    async def messages(self, job_id: str, task_id: str) -> Sequence[UserMessage]:
+        """The user's messages to a task."""
         ...
 
     async def ledger(self, job_id: str, after: int) -> Ledger:

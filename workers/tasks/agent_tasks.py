@@ -60,6 +60,7 @@ class AgentTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> Proposed | None:
+        task = msgspec.structs.replace(task, goal=task.amended_goal)
         if isinstance(task.work, ReviewWork):
             task = msgspec.structs.replace(
                 task, work=msgspec.structs.replace(task.work, lens=self._role.lens)

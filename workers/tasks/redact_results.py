@@ -10,7 +10,7 @@ from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000
 """Of a text; longer ones are cut."""
-_WORDS = ("summary", "message", "reason", "remedy", "detail", "comments")
+_WORDS = ("question", "summary", "message", "reason", "remedy", "detail", "comments")
 """Fields that hold an agent's or a program's own words."""
 
 S = TypeVar("S", bound=msgspec.Struct)

@@ -3,12 +3,14 @@
 from collections.abc import Mapping, Sequence
 
 from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.resolution.lock_files import REGENERATE, is_lock_file
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"
+QUESTION = "QUESTION"
 MAX_LISTED = 50
 """Files that a message names."""
 MAX_FILES_OF_CHANGE = 10
@@ -20,6 +22,11 @@ INTERRUPTED = (
     "You were interrupted. Your copy of the project still holds your edits. "
     "Go on with the task where you have stopped."
 )
+QUESTIONS = (
+    "If you can't go on without a decision that only the user can make, begin your final message with "
+    f"'{QUESTION}:'. Your edits are kept, and you continue with the answer. Decide all else yourself."
+)
+NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finish the task."
 CONTINUED = "You have worked on this task before, and your copy of the project holds your edits."
 
 
@@ -56,6 +63,17 @@ def _scope(task: Task) -> str:
 def interrupted_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
     """What is to be done if a round goes on. `changes` are as for `moved_message`."""
     return "\n\n".join((INTERRUPTED, *_news(conflicts, changes)))
+
+
+def follow_up_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
+    """Introduce a round that begins because of the user's messages."""
+    return "\n\n".join((CONTINUED, *_news(conflicts, changes)))
+
+
+def user_messages(sent: Sequence[UserMessage]) -> str:
+    """Pass on the user's messages; empty if there are none."""
+    advice = f"Act on this, and finish the task. To reply, begin your final message with '{ANSWER}:'."
+    return "\n\n".join((*map(str, sent), advice)) if sent else ""
 
 
 def again_message(task: Task, conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:

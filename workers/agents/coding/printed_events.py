@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
@@ -11,7 +12,8 @@ from jmespath.exceptions import JMESPathTypeError
 from jmespath.parser import ParsedResult
 
 from codeconvoy.schemas.results import MAX_ANSWER_CHARS
-from codeconvoy.workers.agents.coding.messages import ANSWER, NOTHING_TO_DO
+from codeconvoy.workers.agents.coding.messages import ANSWER, NOTHING_TO_DO, QUESTION
+from codeconvoy.workers.llm.prompt_store import EntryKind
 
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
@@ -19,6 +21,7 @@ MAX_DOLLARS = 1e6
 """No session costs so much: then it is no cost."""
 _ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
 """Models like to write it in bold, or as a heading."""
+_QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
 _CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
 _SESSION_ID = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,127}")
 """Any program in the sandbox can write an event, and the id becomes part of a path and an argument."""
@@ -44,6 +47,10 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """What it was not allowed to do."""
     cost: str = ""
     """What its session has cost until now, in dollars."""
+    text: str = ""
+    """A message of the agent, for the transcript. Default: `summary`."""
+    output: str = ""
+    """The output of a tool, for the transcript."""
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,6 +68,16 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     """The last event was a piece of the summary, and more may follow."""
     answer: str = ""
     """The last message that was marked as an answer. Of plain text: all output from the mark on."""
+    printed: tuple[tuple[EntryKind, str], ...] = ()
+    """The texts that the last event adds to the transcript."""
+
+    @property
+    def question(self) -> str:
+        """The question in the last message; empty if it has none, or only quotes one in an answer."""
+        mark = _QUESTION_MARK.search(self.summary)
+        if mark is None or _ANSWER_MARK.search(self.summary, 0, mark.start()):
+            return ""
+        return self.summary[mark.end() :].strip()
 
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
@@ -77,9 +94,18 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
             answer = _limited(text)
         # Only capitals count, as in the prompt: commands may print the same words in small letters.
         summary = _limited(text) if NOTHING_TO_DO in text else before.summary
+        if _QUESTION_MARK.match(before.summary):
+            summary = _limited(f"{before.summary}\n{text}")
+        elif _QUESTION_MARK.match(text) and not answer:
+            summary = _limited(text)
         step = text[:MAX_STEP_CHARS]
         return msgspec.structs.replace(
-            before, step=step, summary=summary, answer=answer, events=before.events + 1
+            before,
+            step=step,
+            summary=summary,
+            answer=answer,
+            events=before.events + 1,
+            printed=((EntryKind.OUTPUT, text),),
         )
     try:
         return _after_event(before, event, paths)
@@ -103,7 +129,16 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         cost_usd=_dollars(found.get("cost")) or before.cost_usd,
         events=before.events + 1,
         is_piece=bool(piece),
+        printed=() if piece else tuple(one for one in _printed(before, found) if one[1]),
     )
+
+
+def _printed(before: Progress, found: dict[str, Any]) -> Iterator[tuple[EntryKind, str]]:
+    if before.is_piece:
+        yield EntryKind.AGENT, before.summary
+    yield EntryKind.AGENT, _text(found.get("text", found.get("summary")))
+    yield EntryKind.TOOL, _text(found.get("step"))
+    yield EntryKind.OUTPUT, _text(found.get("output")) or _text(found.get("failure"))
 
 
 def _limited(message: str) -> str:

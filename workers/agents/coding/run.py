@@ -13,6 +13,7 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.proposals import AgentSession, Carried
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.coding import messages
+from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.presets import Preset, PresetValues, start_of
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.program import AgentProgram
@@ -20,6 +21,7 @@ from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
+from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
@@ -71,6 +73,9 @@ class AgentRun:
     """The agent's last message."""
     answer: str = ""
     """The last message that the agent has marked as an answer."""
+    inbox: Inbox = field(default_factory=Inbox)
+    record: Callable[[EntryKind, str], None] = lambda kind, text: None
+    """Adds a text to the transcript."""
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported_usd: float = 0.0
@@ -162,6 +167,12 @@ class AgentRun:
             if turn.is_stuck:
                 reason = f"nothing came from it for {program.stuck_seconds:.0f} s"
                 raise AgentError(f"{program.preset.title} is stuck: {reason}", retryable=True)
+            if not turn.pending and failure_of(program.preset, ended) is None:
+                self.inbox.delivered = self.inbox.taken
+                await self.inbox.refresh()
+                if self.inbox.unread:
+                    message = ""
+                    continue
             if not turn.pending:
                 return replace(ended, progress=msgspec.structs.replace(ended.progress, answer=self.answer))
             self._interrupts += 1
@@ -174,6 +185,10 @@ class AgentRun:
         can_resume = bool(self.session_id and program.preset.resume)
         if not can_resume and not message.startswith(description):
             message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
+        if not can_resume:
+            self.inbox.taken = 0
+        message = "\n\n".join(filter(None, (message, self.inbox.take())))
+        self.record(EntryKind.PROMPT, message)
         start = start_of(
             program.preset,
             PresetValues(
@@ -201,6 +216,8 @@ class AgentRun:
             stuck_seconds=program.stuck_seconds,
             may_interrupt=self._interrupts < MAX_INTERRUPTS,
             was_nudged=self._was_nudged,
+            inbox=self.inbox,
+            record=self.record,
         )
         return turn, start.stdin
 
@@ -224,6 +241,8 @@ class AgentRun:
         await self.activities.write(self.task.task_id, activity)
         # Recorded replies match only while the agent sees the same files and messages as before.
         is_replaying = self.is_repeated and not self.calls.has_new_reply
+        if not (is_replaying and self.url):
+            await self.inbox.refresh()
         return "" if is_replaying or news is None else await news(made)
 
 

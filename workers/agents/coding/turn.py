@@ -12,8 +12,10 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from codeconvoy.workers.agents.coding import messages
+from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.presets import Preset, encode_message
 from codeconvoy.workers.agents.coding.printed_events import Progress, progress_after
+from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.sandbox.session import Session
 
 LOOK_SECONDS = 1.0
@@ -65,6 +67,9 @@ class AgentTurn:
     was_nudged: bool = False
     """The agent was idle and has been asked to continue, which happens only once."""
     is_stuck: bool = False
+    inbox: Inbox = field(default_factory=Inbox)
+    record: Callable[[EntryKind, str], None] = lambda kind, text: None
+    """Adds a text to the transcript."""
 
     async def run(self, stdin: bytes) -> Ended:
         """Give the program its message, and wait for its end."""
@@ -89,7 +94,9 @@ class AgentTurn:
 
     async def _read(self) -> None:
         async for line in self.session.lines():
-            self.progress = progress_after(self.progress, line, self.preset.events)
+            before, self.progress = self.progress, progress_after(self.progress, line, self.preset.events)
+            for kind, text in self.progress.printed if self.progress is not before else ():
+                self.record(kind, text)
             if self.progress.has_ended:
                 self.session.close_stdin()
 
@@ -99,7 +106,11 @@ class AgentTurn:
         while True:
             await asyncio.sleep(min(max(LOOK_SECONDS, PAUSE_FACTOR * took), MAX_LOOK_SECONDS))
             looked_at = clock()
-            if message := await self.news(self.progress):
+            message = await self.news(self.progress)
+            if self.inbox.unread and self._is_reachable():
+                self.may_interrupt = True  # the limit is for news that nobody has asked for
+                message = "\n\n".join(filter(None, (message, self.inbox.take())))
+            if message:
                 await self._tell(message)
             took = clock() - looked_at
             has_ended = self.progress.has_ended
@@ -115,9 +126,19 @@ class AgentTurn:
                     return
                 since, self.was_nudged = clock(), True
 
+    def _is_reachable(self) -> bool:
+        """Return whether a message would reach the agent now. If not, it gets that after this turn."""
+        if self.progress.has_ended or self.pending:
+            return False
+        # Before its first step, a program may not have stored its last message in the session.
+        return self.preset.listens or bool(
+            self.preset.resume and self.progress.session and self.progress.step
+        )
+
     async def _tell(self, message: str) -> bool:
         """Tell the agent something: on its stdin, or by interrupting it. False if neither is possible."""
         if self.preset.listens:
+            self.record(EntryKind.PROMPT, message)
             await self.session.write(encode_message(self.preset, message))
             return True
         if not (self.may_interrupt and self.preset.resume and self.progress.session) or self.pending:

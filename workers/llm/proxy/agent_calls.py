@@ -25,7 +25,7 @@ from codeconvoy.workers.llm.proxy.conversation import (
     parts_of,
     system_of,
 )
-from codeconvoy.workers.llm.proxy.endpoints import Asked, read_request
+from codeconvoy.workers.llm.proxy.endpoints import ProxyRequest, read_request
 from codeconvoy.workers.llm.proxy.identity import Identities
 from codeconvoy.workers.llm.proxy.models import Models
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
@@ -135,7 +135,7 @@ class AgentCalls:
             return receiver.refuse(refusal_of(api, error, self._models.redact))
         return await receiver.complete(reply)
 
-    async def _call(self, asked: Asked, receiver: HttpReceiver) -> Reply:
+    async def _call(self, asked: ProxyRequest, receiver: HttpReceiver) -> Reply:
         """Make a call, or wait until one can be made."""
         model, parts = asked.model or self._models.role.model, parts_of(asked.document)
         provider = self._models.provider_of(model)
@@ -192,7 +192,7 @@ class AgentCalls:
             await asyncio.wait(answered, timeout=CLOSE_SECONDS)
 
     async def _most_input(
-        self, asked: Asked, model: str, parts: Sequence[RequestPart]
+        self, asked: ProxyRequest, model: str, parts: Sequence[RequestPart]
     ) -> tuple[int, Sequence[RequestPart]]:
         """Return the most input tokens that the server can count, and the parts that are new."""
         bound, new = self._conversation.compare(parts)
@@ -216,7 +216,7 @@ def _cell(model: str, parts: Sequence[RequestPart]) -> str:
     return name and f"{model}:{name}"
 
 
-def _most_surcharges(asked: Asked, tokens_in: int) -> Surcharges:
+def _most_surcharges(asked: ProxyRequest, tokens_in: int) -> Surcharges:
     return Surcharges(
         written_1h=tokens_in if _CACHED_FOR_AN_HOUR.search(asked.body) else 0,
         searches=MAX_SEARCHES if tokens_in and web_tools(asked.document) else 0,

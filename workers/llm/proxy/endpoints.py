@@ -54,7 +54,7 @@ ENDPOINTS: Mapping[str, Mapping[tuple[str, str], Endpoint]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ProxyRequest:
     """A request to an endpoint."""
 
     endpoint: Endpoint
@@ -95,7 +95,7 @@ class Asked:
         return is_chat and self.is_stream and "stream_options" not in self.document
 
 
-def read_request(api: str, method: str, path: str, headers: Mapping[str, str], body: bytes) -> Asked:
+def read_request(api: str, method: str, path: str, headers: Mapping[str, str], body: bytes) -> ProxyRequest:
     """Read what a request asks for.
 
     Args:
@@ -117,7 +117,7 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
     query = "&".join(one for one in url.query.split("&") if one and not one.startswith("key="))
     target = below + (f"?{query}" if query else "")
     if method == "GET":
-        return Asked(endpoint, method, target, headers, b"", {})
+        return ProxyRequest(endpoint, method, target, headers, b"", {})
     try:
         document = msgspec.json.decode(body, type=dict[str, Any])
     except (msgspec.DecodeError, RecursionError) as error:
@@ -128,7 +128,7 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
     model = in_path["model"] if in_path else document.get("model")
     if not isinstance(model, str) or not 0 < len(model) <= MAX_MODEL_CHARS:
         raise BadInput("model", "the request names none", "Name the model")
-    return Asked(endpoint, method, target, headers, body, document, model)
+    return ProxyRequest(endpoint, method, target, headers, body, document, model)
 
 
 def reader_for(provider: str, sent: Forwarded) -> ReplyReader | None:

@@ -14,13 +14,15 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job_spec import OnMove
+from codeconvoy.schemas.messages import MAX_QUESTIONS
 from codeconvoy.schemas.proposals import (
     IN_GIT,
     LeftOut,
     Proposed,
     StoredResult,
 )
-from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.results import Asked, Worked
+from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.commit_message import commit_message, title_of
 from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits
@@ -91,6 +93,10 @@ class EditRound:
         self._earlier_message = ""
         """The commit message of the continued draft."""
         self._knows_red_head = False
+        follow_ups = (one.text for one in reversed(self.task.messages) if one.is_follow_up)
+        self._goal = next(follow_ups, self.task.goal)
+        """The commit message if the agent commits nothing."""
+        self._may_ask = isinstance(self.task.work, EditWork) and self.task.work.questions < MAX_QUESTIONS
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
@@ -104,20 +110,30 @@ class EditRound:
             AgentError: the agent could not do the task.
         """
         description = messages.first_message(self.task, self.tools.instructions)
+        if self._may_ask:
+            description += f"\n{messages.QUESTIONS}"
         if draft is None:
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task))))
         else:
             message = await self._resume(draft)
         message = "\n\n".join(filter(None, (message, await self._red_head_news())))
         judge = partial(self._judge, self.checkout.snapshot)
-        made: Collected = await self.run.complete(description, judge, message, self._follow_workspace)
+        made: Collected | Asked = await self.run.complete(description, judge, message, self._follow_workspace)
+        if isinstance(made, Asked):  # the edits are unfinished, so they are stored only as a draft
+            nothing = Edits((), "", self.run.usage)
+            empty = proposal_of(self.task, nothing, self.tools.agent_id, self.checkout.snapshot, (), {})
+            return msgspec.structs.replace(empty, result=made)
         # If this failed, the agent's finished work would be done and paid for again.
         self._proposed = await retry_while_unavailable(
             partial(self._propose, made), READ_SECONDS, f"proposing the work of task {self.task.task_id}"
         )
         return self._proposed
 
-    async def _judge(self, began_on: int, ended: Ended) -> Collected | Objection:
+    async def _judge(self, began_on: int, ended: Ended) -> Collected | Asked | Objection:
+        if question := ended.progress.question:
+            if self._may_ask:
+                return Asked(question=question, delivered=self.run.inbox.delivered)
+            return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
         conflicts = await self.checkout.mark_conflicts()
         made = await self.checkout.collect()
         objection = await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made, conflicts)
@@ -195,6 +211,8 @@ class EditRound:
             message = messages.again_message(self.task, self.run.conflicts, changed)
             if self.task.terms.is_gated and isinstance(draft, Proposed):
                 message = f"{message}\n\n{await self._landed_since(draft.snapshot)}".strip()
+        elif self.run.inbox.unread:
+            message = messages.follow_up_message(self.run.conflicts, changed)
         else:
             message = messages.interrupted_message(self.run.conflicts, changed)
         self._objection = stored.objection
@@ -208,10 +226,16 @@ class EditRound:
         changes = await self.tools.workspaces.changes(self.task.workspace, since, until)
         made = {(edit.path, edit.result) for edit in draft.edits}
         own = task_ids(self.task)
-        if not any(change.task_id in own for change in changes):
+        inbox = self.run.inbox
+        if isinstance(draft.result, Worked):
+            inbox.taken = inbox.delivered = draft.result.delivered
+            if draft.edits and not inbox.unread:
+                self.run.answer = draft.result.summary
+        has_landed = any(change.task_id in own for change in changes)
+        if not (has_landed or any(one.is_follow_up for one in inbox.unread)):
             self._earlier_message = draft.message
-        if draft.edits and isinstance(draft.result, Worked):
-            self.run.answer = draft.result.summary
+        elif inbox.unread:  # the goal is the subject of a commit already
+            self._goal = inbox.unread[0].text
         for change in changes:
             if change.task_id in own:  # it has not seen what its edits were merged with
                 same = [path for path, _, after in change.files if (path, after) in made]
@@ -222,11 +246,13 @@ class EditRound:
     async def _propose(self, made: Collected) -> Proposed:
         self._known = await asyncio.to_thread(self.checkout.known_files)
         own = await asyncio.to_thread(own_commit_messages, self.checkout.path)
-        message = commit_message(self.task.goal, own, self._earlier_message)
+        message = commit_message(self._goal, own, self._earlier_message)
         reply = self.run.answer or ("" if made.edits else self.run.summary)
         answer = Edits((), title_of(message), self.run.usage, message, reply)
         edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in made.edits]
-        return proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
+        proposed = proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
+        result = msgspec.structs.replace(proposed.result, delivered=self.run.inbox.delivered)
+        return msgspec.structs.replace(proposed, result=result)
 
     async def _offset_of_base(self, change: FileChange) -> int:
         versions = await self.tools.workspaces.versions(self.task.workspace, change.path)

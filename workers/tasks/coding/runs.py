@@ -8,18 +8,21 @@ from functools import partial
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.proposals import StoredResult
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.coding.run import AgentRun
+from codeconvoy.workers.agents.coding.transcript import Transcript
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
-from codeconvoy.workers.projection.protocol import Records, Workspaces
+from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.redact import BY_SHAPE, Redact
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.forwarding import Forwarding
@@ -51,6 +54,9 @@ class Tools:
     user: UserSetup = field(default_factory=UserSetup)
     lens: str = "correctness"
     """What the role looks for as a reviewer."""
+    jobs: Jobs | None = None
+    """The source of messages for running agents."""
+    transcripts: RedisPrompts | None = None
 
     @property
     def held(self) -> HeldProposals:
@@ -102,7 +108,7 @@ class AgentRuns:
             variables = (
                 await forwarding.to_internet(tools.preparations.policy.refused) if has_internet else {}
             )
-            yield AgentRun(
+            run = AgentRun(
                 program,
                 task,
                 sandbox,
@@ -114,6 +120,14 @@ class AgentRuns:
                 conflicts,
                 begun.is_again,
             )
+            if tools.jobs is not None and isinstance(task.work, EditWork):
+                run.inbox = Inbox(task.messages, partial(tools.jobs.messages, task.job_id, task.task_id))
+            if tools.transcripts is not None:
+                store = partial(tools.transcripts.add_to_transcript, task.workspace, task.task_id)
+                transcript = Transcript(store, task.round, tools.writer.now, tools.redact)
+                await stack.enter_async_context(transcript.recording())
+                run.record = transcript.add
+            yield run
 
     async def _open_sandbox(self, tree: SnapshotTree, prepared: Prepared | None) -> Sandbox:
         program = self.tools.program

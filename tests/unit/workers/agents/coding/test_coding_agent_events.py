@@ -5,6 +5,7 @@ import json
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.agents.coding.presets import (
@@ -165,7 +166,7 @@ def test_events_are_read_as_their_program_means_them(
         *(json.dumps(one).encode() for one in events),
     ):
         progress = progress_after(progress, line, presets()[name].events)
-    assert progress == expected
+    assert replace(progress, printed=()) == expected
 
 
 @pytest.mark.parametrize("forged", ["../../etc/host*", "*", "--dangerously-skip-permissions", ["s"] * 2])

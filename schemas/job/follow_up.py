@@ -1,0 +1,83 @@
+"""Plans a follow-up: the job that takes messages to the agents of jobs that have ended."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.needs import unmet_needs
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
+from codeconvoy.schemas.tasks import EditWork, ImportWork
+
+
+def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> JobSpec:
+    """Return a job with the settings of `job` that continues these tasks, and those that they have blocked.
+
+    Its key follows from the tasks, so a repeated command starts no second job. `attempt` counts earlier
+    follow-ups that could not begin.
+    """
+    assert job.spec is not None, "a job with tasks has a spec"
+    key = ids.derived("follow-up", attempt, *sorted(state.task.task_id for state in states))
+    states = (*states, *_unblocked(job, states))
+    names = {one.task.task_id: one.name for one in states if one.task.job_id == job.job_id}
+    tasks, continued = [], []
+    for index, state in enumerate(states):
+        task, work = state.task, state.task.work
+        assert isinstance(work, EditWork), "only authors take messages"
+        tasks.append(
+            TaskSpec(
+                role=task.role,
+                path=task.path,
+                goal=task.goal,
+                also=work.also,
+                writes=work.writes,
+                reads=task.reads,
+                id=names.get(task.task_id, ""),
+                needs=tuple(names[need] for need in state.needs if need in names),
+                priority=task.priority,
+            )
+        )
+        continued.append(
+            RetriedTask(index=index, continues=(task.task_id, *work.continues), messages=work.messages)
+        )
+    return with_free_choice(job, with_tasks(job.spec, tasks, Retry(tasks=tuple(continued), follow_up=key)))
+
+
+def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState]:
+    """Yield the authors that have never started, and lack nothing but these tasks."""
+    included = {state.task.task_id for state in states}
+    pending = [state for state in states if state.task.job_id == job.job_id]
+    while pending:
+        for task_id in pending.pop().dependants:
+            state = job.tasks[task_id]
+            is_candidate = (
+                state.is_blocked and isinstance(state.task.work, EditWork) and task_id not in included
+            )
+            if is_candidate and all(need.task.task_id in included for need in unmet_needs(job, state)):
+                included.add(task_id)
+                pending.append(state)
+                yield state
+
+
+def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpec:
+    """Return a job with the same settings that does only these tasks."""
+    human = replace(spec.human, at_terminal=False)
+    return replace(
+        spec,
+        files=(),
+        exclude=(),
+        planner="",
+        plans_goals=False,
+        tasks=tuple(tasks),
+        retry=retry,
+        human=human,
+    )
+
+
+def with_free_choice(job: JobState, spec: JobSpec) -> JobSpec:
+    """If the fleet chose a job's workspace, let it choose again: the branch may be merged or deleted."""
+    works = (state.task.work for state in job.tasks.values())
+    if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
+        return spec
+    return replace(spec, workspace="", retry=replace(spec.retry, since=-1))

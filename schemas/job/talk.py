@@ -1,0 +1,152 @@
+"""Passes users' messages to the agents of a job, and has tasks wait for the answers to their questions.
+
+A running agent reads its messages from the projection, and its result names the last one that it has read. If
+a later one is left when the task's unit ends, the task gets another round.
+
+A question ends its round. The task then waits in a round that is not dispatched yet, and occupies no agent.
+"""
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.needs import follow_needs
+from codeconvoy.schemas.job.stages import advance
+from codeconvoy.schemas.job.state import Happening, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import JobStatus, MessageSent
+from codeconvoy.schemas.messages import (
+    MAX_QUESTION_CHARS,
+    MAX_QUESTIONS,
+    MAX_UNREAD_BYTES,
+    AgentQuestion,
+    UserMessage,
+)
+from codeconvoy.schemas.results import Asked
+from codeconvoy.schemas.tasks import EditWork
+
+NO_ANSWER = "Nobody has answered. Decide yourself, and name your assumption in the commit message."
+
+
+def with_message(state: TaskState, sent: MessageSent) -> TaskState:
+    """Return a task with one more message, which also answers its open question.
+
+    Raises:
+        BadInput: the task can't take the message.
+    """
+    _check_recipient(state, sent)
+    if sum(map(_size, state.unread)) + len(sent.text.encode()) > MAX_UNREAD_BYTES:
+        reason = f"the messages of this round would have more than {MAX_UNREAD_BYTES:,} bytes"
+        raise BadInput("text", reason, "Send it when the agent has finished")
+    return _append(state, sent.text, sent.by)
+
+
+def without_answer(state: TaskState) -> TaskState:
+    """Return a task whose agent is asked to decide its open question itself."""
+    return _append(state, NO_ANSWER, "") if state.question else state
+
+
+def _check_recipient(state: TaskState, sent: MessageSent) -> None:
+    task, question = state.task, state.question
+    if not isinstance(task.work, EditWork):
+        reason = f"task {task.task_id} of role {task.role} is not the author of a change"
+        raise BadInput("task_id", reason, "Only authors take messages: `convoy tasks` lists them")
+    if sent.question and (question is None or question.number != sent.question):
+        reason = f"task {task.task_id} has no open question" + f" {sent.question}" * (question is not None)
+        raise BadInput("question", reason, "It may be answered already. `convoy tell` sends a message anyway")
+    if question is None and state.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED):
+        remedy = f"Continue its job first: convoy retry {task.job_id}"
+        raise BadInput("task_id", f"task {task.task_id} was {state.status}", remedy)
+
+
+def _append(state: TaskState, text: str, by: str) -> TaskState:
+    question = state.question.text if state.question else ""
+    new = UserMessage(
+        number=state.task.last_message + 1,
+        text=text,
+        by=by,
+        question=question,
+        is_follow_up=state.status is TaskStatus.DONE,
+    )
+    messages = (*state.task.messages, new)
+    # Read messages stay while there is room, for reviewers and for agents without a conversation.
+    while messages[0].number <= state.delivered and sum(map(_size, messages)) > MAX_UNREAD_BYTES:
+        messages = messages[1:]
+    work = replace(state.task.work, messages=messages)
+    return replace(state, task=replace(state.task, work=work), question=None)
+
+
+def _size(message: UserMessage) -> int:
+    return len(f"{message}{message.by}".encode())
+
+
+def on_message(step: Step, state: TaskState, sent: MessageSent) -> None:
+    """Give a message to a task of a running job.
+
+    Raises:
+        BadInput: the task can't take it.
+    """
+    state = with_message(state, sent)
+    step.put_task(state)
+    if state.status is TaskStatus.ASKING:
+        end_wait(step, state)
+    elif sent.task_id not in step.job.addressed:
+        step.change(addressed=(*step.job.addressed, sent.task_id))
+
+
+def deliver_messages(step: Step) -> None:
+    """Start another round of each task whose unit has ended without its latest message."""
+    ended = [one for one in step.job.addressed if step.units[step.tasks[one].unit].stage.ended]
+    if not ended or step.job.ends_as is not None:
+        return
+    step.change(addressed=tuple(one for one in step.job.addressed if one not in ended))
+    for task_id in ended:
+        state = step.tasks[task_id]
+        if state.unread and state.status in (TaskStatus.DONE, TaskStatus.FAILED):
+            unit = step.units[state.unit]
+            # A follow-up is new work, so it has all of its rounds again.
+            step.send_messages(replace(state, free_rounds=state.task.round))
+            step.put_unit(unit, stage=Stage.GENERATE, tasks=unit.authors, visits=unit.visits + 1, reason="")
+
+
+def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
+    """Have a task wait for the answer to its agent's question."""
+    task, work = state.task, state.task.work
+    assert isinstance(work, EditWork), "only authors ask"
+    question = AgentQuestion(number=work.questions + 1, text=asked.question[:MAX_QUESTION_CHARS])
+    state = replace(state, free_rounds=state.free_rounds + 1, troubles=(), reason="")
+    if state.unread and task.task_id in step.job.addressed and step.job.ends_as is None:
+        step.change(addressed=tuple(one for one in step.job.addressed if one != task.task_id))
+        step.send_messages(state)  # the message may settle the question
+    elif step.job.ends_as is not None or question.number > MAX_QUESTIONS:
+        _leave_unanswered(step, replace(state, question=question))
+    else:
+        task = replace(task, round=task.round + 1, work=replace(work, questions=question.number))
+        step.move(state, Happening.QUESTION, task=task, question=question, merge=None, strategy=None)
+        step.change(has_questions=True)
+
+
+def end_wait(step: Step, state: TaskState) -> None:
+    """Dispatch the round in which a task has waited for an answer."""
+    if step.job.status is JobStatus.RUNNING:
+        step.change(deadline=step.no_deadline_yet)  # the wait for a person does not use up the job's time
+    step.send_messages(replace(state, task=replace(state.task, round=state.task.round - 1)))
+
+
+def give_up_questions(step: Step) -> None:
+    """End the tasks that ask, if the job is ending, or has nothing else to do and does not wait."""
+    if not step.job.has_questions:
+        return
+    active = (one for one in step.tasks.values() if one.status.is_open and not one.is_blocked)
+    if step.job.ends_as is None and (step.spec.human.waits or any(one.question is None for one in active)):
+        return
+    for state in list(step.tasks.values()):
+        if state.status is TaskStatus.ASKING:
+            _leave_unanswered(step, state)
+    step.change(has_questions=False)
+    follow_needs(step, step.job)
+
+
+def _leave_unanswered(step: Step, state: TaskState) -> None:
+    assert state.question is not None, "the task has asked"
+    step.move(state, Happening.FAIL, reason=f"its question has no answer: {state.question.text}")
+    advance(step, state.unit)

@@ -1,0 +1,73 @@
+"""Applies users' commands to a job. Each command is answered, and a repeated one has no second effect."""
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.acceptance import advance_acceptance
+from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.stages import advance
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp, Step
+from codeconvoy.schemas.job.talk import on_message, with_message
+from codeconvoy.schemas.job.voting import on_vote_cast
+from codeconvoy.schemas.job_facts import CommandSubmitted, JobStatus, MessageSent, VoteCast
+
+MAX_COMMANDS = 1_000
+"""Commands for one task. Each is remembered, to recognise its repetitions."""
+
+
+def takes_messages(job: JobState) -> bool:
+    """Return whether a job can still start a round for a message."""
+    return job.status is JobStatus.RUNNING and job.ends_as is None
+
+
+def on_command(step: Step, fact: CommandSubmitted) -> None:
+    """Apply a command, or refuse it."""
+    try:
+        outcome = _apply(step, fact)
+    except BadInput as bad:
+        outcome = AnswerSubmission(fact.submission, Refusal.of(bad))
+    step.commands.append(outcome)
+
+
+def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollowUp:
+    submission, action = fact.submission, fact.action
+    state = _find_task(step, action.task_id)
+    key = ids.job_id(submission.key, submission.partition, submission.offset)
+    if key in state.commands:
+        if state.commands[key] != fact.digest:
+            raise BadInput("key", "it was used for another command", "Use a new key for each command")
+        return AnswerSubmission(submission, None)
+    if isinstance(action, MessageSent) and not takes_messages(step.job):
+        if state.status.is_open:
+            remedy = "Wait for its end, and continue it with `convoy retry`"
+            raise BadInput("job_id", f"the job is ending: {step.job.reason}", remedy)
+        return StartFollowUp(submission, follow_up(step.job, [with_message(state, action)]))
+    if len(state.commands) >= MAX_COMMANDS:
+        raise BadInput("task_id", f"the task has had {MAX_COMMANDS:,} commands", "Start a new job")
+    if isinstance(action, MessageSent):
+        on_message(step, state, action)
+    else:
+        _vote(step, action)
+    step.put_task(replace(step.tasks[action.task_id], commands={**state.commands, key: fact.digest}))
+    return AnswerSubmission(submission, None)
+
+
+def _find_task(step: Step, task_id: str) -> TaskState:
+    if step.job.spec is None:
+        remedy = "Give the whole id, as `convoy jobs -o json` prints it"
+        raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
+    if (state := step.tasks.get(task_id)) is None:
+        remedy = "Give the whole id, as `convoy tasks -o json` prints it"
+        raise BadInput("task_id", f"the job has no task {task_id!r}", remedy)
+    return state
+
+
+def _vote(step: Step, vote: VoteCast) -> None:
+    if step.job.ended or (state := on_vote_cast(step, vote)) is None:
+        remedy = "It may be decided already: see `convoy task show`"
+        raise BadInput("task_id", f"task {vote.task_id} does not wait for a decision", remedy)
+    advance_acceptance(step, state.author)
+    advance(step, state.unit)

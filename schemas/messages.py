@@ -1,0 +1,37 @@
+"""What users and agents write to each other during a task: messages and questions."""
+
+import msgspec
+
+MAX_MESSAGE_BYTES = 50_000
+MAX_UNREAD_BYTES = 200_000
+"""The size of all messages that wait for one agent. They travel in the record of its task."""
+MAX_QUESTION_CHARS = 4_000
+MAX_QUESTIONS = 3
+"""Questions that the agent of one task may ask."""
+
+
+class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A message to the agent of a task."""
+
+    number: int
+    """Counts the task's messages from 1, across the jobs that continue it."""
+    text: str
+    by: str = ""
+    question: str = ""
+    """The agent's question, if the message answers one."""
+    is_follow_up: bool = False
+    """The task was done when the message came, so the message asks for a change of its own."""
+
+    def __str__(self) -> str:
+        """Return the message as agents and reviewers get it."""
+        if self.question:
+            return f"The question was: {self.question}\n\nThe user's answer:\n{self.text}"
+        return f"A message from the user:\n{self.text}"
+
+
+class AgentQuestion(msgspec.Struct, frozen=True, kw_only=True):
+    """A question of an agent to the user."""
+
+    number: int
+    """Counts the task's questions from 1."""
+    text: str

@@ -1,0 +1,76 @@
+"""Records the conversation of a running coding agent, so that users can follow it from any machine."""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from itertools import groupby
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
+from codeconvoy.workers.redact import Redact
+
+FLUSH_SECONDS = 0.5
+STORE_SECONDS = 2.0
+MAX_ENTRY_CHARS = 8_000
+MAX_PENDING = 1_000
+"""Texts that wait to be stored. If a program prints more between two flushes, the oldest are dropped."""
+
+logger = logging.getLogger(__name__)
+
+
+class Transcript:
+    """Collects the texts of one round, and stores them in batches without delaying the agent."""
+
+    def __init__(
+        self,
+        store: Callable[[Sequence[TranscriptEntry]], Awaitable[None]],
+        round_: int,
+        now: Callable[[], int],
+        redact: Redact,
+    ) -> None:
+        self._store, self._round, self._now, self._redact = store, round_, now, redact
+        self._pending: deque[tuple[EntryKind, str]] = deque(maxlen=MAX_PENDING)
+
+    def add(self, kind: EntryKind, text: str) -> None:
+        """Record a text."""
+        # The final cut follows the redaction, which would not recognise half a secret.
+        self._pending.append((kind, text[: 2 * MAX_ENTRY_CHARS]))
+
+    @asynccontextmanager
+    async def recording(self) -> AsyncIterator[None]:
+        """Store the texts while the block runs, and the rest at its end."""
+        stop = asyncio.Event()
+
+        async def flush_until_stopped() -> None:
+            while self._pending or not stop.is_set():
+                await sleep_unless(stop, FLUSH_SECONDS)
+                await self._flush()
+
+        flushing = asyncio.create_task(flush_until_stopped())
+        try:
+            yield
+        finally:
+            stop.set()
+            await flushing
+
+    async def _flush(self) -> None:
+        entries = [
+            self._entry(kind, "\n".join(text for _, text in texts))
+            for kind, texts in groupby(self._pending, key=lambda one: one[0])
+        ]
+        self._pending.clear()
+        if entries:
+            try:
+                async with asyncio.timeout(STORE_SECONDS):
+                    await self._store(entries)
+            except (Unavailable, TimeoutError) as error:  # the agent's work does not depend on it
+                logger.debug("a part of a transcript was not stored: %r", error)
+
+    def _entry(self, kind: EntryKind, text: str) -> TranscriptEntry:
+        clean = self._redact(text[: 2 * MAX_ENTRY_CHARS])
+        if len(clean) > MAX_ENTRY_CHARS:
+            clean = f"{clean[:MAX_ENTRY_CHARS]}\n[the rest is left out]"
+        return TranscriptEntry(at=self._now(), round=self._round, kind=kind, text=clean)

@@ -78,7 +78,7 @@ class SandboxChecker(Checker):
             if error.retryable:
                 raise
             return CheckRun(CheckOutcome.NOT_STARTED, f"prepare failed: {error.reason}", exit_code=-1)
-        output = output_of(ended) or f"exit status {ended.exit_code}, without output"
+        output = output_of(ended) or "no output"
         if ended.sandbox == "none":
             raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
         run = CheckRun(_outcome(command, ended, output), output, exit_code=ended.exit_code)

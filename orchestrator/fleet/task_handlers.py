@@ -53,7 +53,7 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
         outputs=outputs,
         held=HeldProposals(parts.files, parts.records),
     )
-    checks = RecordedChecks(SandboxChecker(snapshots, preparations), parts.writer, parts.redact)
+    checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), parts.writer, parts.redact)
     gate = Gate(parts.files, parts.records, checks, parts.gate_checks)
     return parts.handler(GateTasks(gate, parts.workspaces, runner, parts.agent_id, outputs))
 

@@ -1,7 +1,8 @@
 """Limits how many agents work for a job at once.
 
 A round over the limit is not dispatched: its task waits, without a deadline of its own, until another agent
-is done. A task that waits for a merge or for a person occupies no agent.
+is done. A task that waits for a merge or for a person occupies no agent. Nor does one in the gate's queue,
+unless the limit is one: then each agent builds on the work of the one before it.
 """
 
 from bisect import insort
@@ -21,7 +22,8 @@ def limit_agents(step: Step) -> None:
     for task_id in step.take_dispatched(_starts_agent):
         step.hold(task_id)
         insort(queue, task_id, key=lambda one: -step.tasks[one].task.priority)
-    working = [task_id for task_id in step.job.working if step.tasks[task_id].status in _AT_WORK]
+    at_work = (*_AT_WORK, TaskStatus.QUEUED) if step.spec.parallel == 1 else _AT_WORK
+    working = [task_id for task_id in step.job.working if step.tasks[task_id].status in at_work]
     is_ending = step.job.ends_as is not None
     while queue and (is_ending or len(working) < step.spec.parallel):
         count = len(queue) if is_ending else step.spec.parallel - len(working)

@@ -89,5 +89,6 @@ def test_output_larger_than_a_record_is_whole_and_without_secrets(convoy):
     rounds = [json.loads(line) for line in printed.splitlines()]
     assert [one["about"] for one in rounds] == ["preflight", "RUN touch b", "check"]
     assert sum(line.isdigit() for line in rounds[0]["output"].splitlines()) == 90000
+    assert "cat key" in rounds[1]["output"].partition("[gate: snapshot 0")[2]
     assert printed.count(KEY) == 0
     assert convoy("output", "--task", rounds[2]["task_id"], "-o", "json").json() == rounds[2]

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import Refused, Unavailable
 from codeconvoy.schemas.proposals import StoredResult, Void
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.tasks import GateWork, Task
 from codeconvoy.workers.projection.protocol import Records
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -55,16 +55,16 @@ class CommandOutputs:
     async def _store(self, task: Task, content: bytes) -> None:
         if content:
             text = await asyncio.to_thread(self.redact, content.decode(errors="replace"))
-            output_id = _output_id(task.task_id, task.round)
+            output_id = _output_id(task.task_id, task.round, is_gate=isinstance(task.work, GateWork))
             header = self.writer.further(task, output_id, Void(reason="the output of commands"))
             await self.writer.store_draft(StoredResult(proposal=header, is_draft=True, output=text))
 
 
 async def read_output(records: Records, task_id: str, round_: int) -> str:
     """Return the output of a round; empty if it has run no command, has not ended, or has expired."""
-    stored = await records.draft(_output_id(task_id, round_))
-    return stored.output if stored is not None else ""
+    found = [await records.draft(_output_id(task_id, round_, is_gate=is_gate)) for is_gate in (False, True)]
+    return "".join(stored.output for stored in found if stored is not None)
 
 
-def _output_id(task_id: str, round_: int) -> str:
-    return ids.derived("output", task_id, round_)
+def _output_id(task_id: str, round_: int, *, is_gate: bool) -> str:
+    return ids.derived("gate output" if is_gate else "output", task_id, round_)

@@ -8,12 +8,15 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.job.gate import gate_task
+from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.junit import argument_for
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.gate.search import CheckRun
 from codeconvoy.workers.tasks.gate.stack import Stack
@@ -54,9 +57,21 @@ class SandboxChecker(Checker):
 
     snapshots: Snapshots
     preparations: Preparations
+    outputs: CommandOutputs | None = None
+    """Stores a run's whole output with the round of its last proposal, in place of an earlier run's."""
 
     @override
     async def run(self, request: CheckRequest) -> CheckRun:
+        if self.outputs is None or not request.prefix:
+            return await self._run(request)
+        head, last = request.stack.head, request.stack.items[request.prefix - 1].entry
+        queued = Queued(task_id=last.task_id, round=last.round, proposal=last.proposal)
+        task = gate_task(head.name, last.job_id, queued)
+        async with self.outputs.recording(task) as log:
+            log.note(f"[gate: snapshot {head.changes} and {request.prefix} queued, ending with this task]")
+            return await self._run(replace(request, log=log))
+
+    async def _run(self, request: CheckRequest) -> CheckRun:
         head = request.stack.head
         settings = head.base.gate
         assert settings is not None, "only a workspace with a gate has a stack"

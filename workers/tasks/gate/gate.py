@@ -72,6 +72,8 @@ class Gate:
         """Check the head within `seconds`, unless `green` includes `change`."""
         green, clock = head.gate.green, asyncio.get_running_loop().time
         if green is not None and green >= change and head.gate.is_green_at(green):
+            if log is not None:
+                log.note(f"[not run again: snapshot {green} has passed the gate]")
             return Checked(
                 snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
             )

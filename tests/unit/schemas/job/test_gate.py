@@ -82,6 +82,13 @@ def test_a_task_that_is_stuck_on_a_changelog_names_the_remedy(path: str, is_advi
     assert ("merge=union" in world.state.tasks[task.task_id].reason) == is_advised
 
 
+@pytest.mark.parametrize(("parallel", "working"), [(1, 0), (2, 2)])
+def test_a_queued_task_frees_its_agent_unless_tasks_run_one_by_one(parallel: int, working: int) -> None:
+    world = started(3, parallel=parallel)
+    world.queues(world.one(EditWork)[0])
+    assert world.doing().count("EditWork") == working
+
+
 def test_landings_are_published_one_at_a_time() -> None:
     world = started(4)
     for _ in range(3):

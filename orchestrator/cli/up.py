@@ -28,11 +28,11 @@ from codeconvoy.orchestrator.local.local_fleet import (
     bring_up,
     child_environment,
     choose_roles,
+    create_topics,
     fleet_services,
     is_projected,
     only_here,
     settings_at,
-    wait_for_leaders,
 )
 from codeconvoy.orchestrator.local.on_demand import OnDemandFleet
 from codeconvoy.orchestrator.local.service_choice import Force
@@ -202,8 +202,7 @@ async def _supervise(
         try:
             # Meanwhile the processes load their modules.
             async with connect(settings_at(settings, connection), os.environ) as fleet:
-                await fleet.prepare()
-                await wait_for_leaders(fleet)
+                await create_topics(fleet)
                 if not is_live:
                     teller.topics_are_ready()
                 while not supervising.done() and not await _report_resumed(fleet, roles, began, console):

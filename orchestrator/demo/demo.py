@@ -41,10 +41,10 @@ from codeconvoy.orchestrator.jobs.submit import Preview, preview, submit
 from codeconvoy.orchestrator.local.local_fleet import (
     bring_up,
     child_environment,
+    create_topics,
     fleet_services,
     only_here,
     settings_at,
-    wait_for_leaders,
 )
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
@@ -123,8 +123,7 @@ async def _run(
     )
     with on_signals(end, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         async with connect(settings_at(settings, connection), os.environ) as fleet:
-            await fleet.prepare()
-            await wait_for_leaders(fleet)
+            await create_topics(fleet)
             keeping = asyncio.create_task(supervisor.run(stop, hurry))
             working = asyncio.create_task(_work(fleet, supervisor.children, looked, console))
             stopping = asyncio.create_task(stop.wait())

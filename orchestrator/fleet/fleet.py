@@ -94,7 +94,7 @@ class Fleet:
         return RedisPrompts(self.redis, self.redis_prefix, self.keep)
 
     def all_roles(self) -> tuple[str, ...]:
-        """Every role that has a queue, sorted."""
+        """Every role that can have a queue, sorted."""
         return tuple(sorted({*self.roles, *SERVICE_ROLES}))
 
     def change_feed(self) -> ChangeFeed:

@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.fleet.settings import DATA_NAME, Settings
 from codeconvoy.orchestrator.local.service_choice import Force, ServicePaths, choose_broker, choose_redis
 from codeconvoy.orchestrator.local.services import LocalRedis, end_services_left_over
 from codeconvoy.orchestrator.local.supervisor import Service
+from codeconvoy.orchestrator.processes.access import standing_topics
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import SERVICE_ROLES
@@ -177,15 +178,21 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     return connection
 
 
-async def wait_for_leaders(fleet: Fleet) -> None:
-    """Wait until the broker serves every partition. It lists new topics long before it does.
+async def create_topics(fleet: Fleet) -> None:
+    """Create the missing topics, and wait until the broker serves them. It lists them long before it does.
 
     Raises:
+        BadInput: a topic has another partition count than the settings say.
         Unavailable: a partition still has no leader after a minute.
     """
-    counts = await fleet.bus.partition_counts([one.name for one in fleet.topics.settings(fleet.all_roles())])
-    partitions = [TopicPartition(topic, number) for topic, count in counts.items() for number in range(count)]
-    await fleet.bus.reader().ends(partitions)
+    names = standing_topics(fleet)
+    await fleet.prepare(names)
+    counts = await fleet.bus.partition_counts(list(names))
+    reader = fleet.bus.reader()
+    try:
+        await reader.ends([TopicPartition(topic, n) for topic, count in counts.items() for n in range(count)])
+    finally:
+        await reader.close()
 
 
 async def is_projected(fleet: Fleet) -> bool:

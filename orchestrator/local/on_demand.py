@@ -21,10 +21,10 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.local.leases import LeaseGrant, LeaseRequest, socket_address
 from codeconvoy.orchestrator.local.local_fleet import (
     child_environment,
+    create_topics,
     is_projected,
     local_service,
     settings_at,
-    wait_for_leaders,
 )
 from codeconvoy.orchestrator.local.supervisor import Child, State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
@@ -76,8 +76,7 @@ class OnDemandFleet:
     async def _supervise(self, fleet: Fleet) -> None:
         supervising = asyncio.create_task(self._supervisor.run(self._stop, self._hurry))
         try:
-            await fleet.prepare()
-            await wait_for_leaders(fleet)
+            await create_topics(fleet)
             self._has_topics.set()
         except BaseException:
             self._hurry.set()

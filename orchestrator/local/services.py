@@ -13,6 +13,7 @@ import subprocess
 import sys
 import uuid
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 from types import MappingProxyType
@@ -36,7 +37,7 @@ _KAFKA_CONTAINER_PORT = 9094
 _REDIS_CONTAINER_PORT = 6379
 
 _KAFKA_LOG, _REDIS_LOG = "kafka.log", "redis.log"
-_JVM = ("-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xlog:cds=error")
+_JVM = ("-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-Xlog:cds=error")
 _SERVER = """\
 process.roles=broker,controller
 node.id=1
@@ -49,7 +50,7 @@ log.dirs={data}/logs
 auto.create.topics.enable=false
 # One node: no replicas to wait for. Few internal partitions make the first use of a group fast.
 offsets.topic.replication.factor=1
-offsets.topic.num.partitions=8
+offsets.topic.num.partitions=2
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1
@@ -65,8 +66,17 @@ group.consumer.min.heartbeat.interval.ms=500
 # A killed broker is registered again only when its old registration has run out (nine seconds by default).
 broker.session.timeout.ms=4000
 broker.heartbeat.interval.ms=1000
+# An idle controller would write and sync an empty record twice a second.
+metadata.max.idle.interval.ms=0
+# Each idle thread wakes three times a second.
+num.network.threads=1
+num.io.threads=4
+group.coordinator.threads=1
 log.cleaner.dedupe.buffer.size=16777216
 """
+_BOOTSTRAP = "bootstrap.checkpoint"
+"""The feature levels of a new cluster, which depend only on Kafka's version."""
+_META = "version=1\nnode.id=1\ncluster.id={}\ndirectory.id={}\n"
 _LOG4J = """\
 status = warn
 appender.out.type = Console
@@ -109,6 +119,20 @@ def _escaped(path: Path) -> str:
     return json.dumps(str(path))[1:-1]
 
 
+def _new_id() -> str:
+    """A random id of 22 characters, which Kafka reads as a UUID in base64."""
+    return uuid.uuid4().hex[:22]
+
+
+def _write_whole(path: Path, content: bytes) -> None:
+    """Write a file so that neither another process nor a crash finds a part of it."""
+    unfinished = path.with_name(f".{uuid.uuid4().hex}")
+    with unfinished.open("wb", buffering=0) as file:
+        file.write(content)
+        os.fsync(file.fileno())
+    unfinished.replace(path)
+
+
 def require_java() -> Java:
     """Return the Java for a local Kafka, or raise Unavailable."""
     if (java := find_java()) is None:
@@ -147,11 +171,12 @@ class LocalKafka:
         """
         self._java = require_java()
         self.data, self._properties, self._client = data, dict(properties), dict(client)
-        self._format_options = tuple(format_options) or ("-t", uuid.uuid4().hex[:22])
+        self._is_plain = not (properties or format_options)
+        self._format_options = tuple(format_options) or ("-t", _new_id())
         self.port, self._controller = free_ports(2)
         self.bootstrap = f"127.0.0.1:{self.port}"
         self._server = data / "server.properties"
-        self._jars, self._classpath = jars, f"{jars}/*"
+        self._jars, self._classpath = jars, f"{jars.resolve()}/*"
         self._options = data / "java.options"
         self._archive = self._written = data / "classes.jsa"
         log4j = f"-Dlog4j2.configurationFile={data / 'log4j2.properties'}"
@@ -172,7 +197,9 @@ class LocalKafka:
             properties.format(port=self.port, controller=self._controller, data=_escaped(self.data))
         )
         (self.data / "log4j2.properties").write_text(_LOG4J)
-        self._archive = self._jars / f"classes-{sha256(self._java.build.encode()).hexdigest()[:12]}.jsa"
+        # Java ignores an archive of another build or class path, as after the cache was moved.
+        made_for = os.fsencode(self._java.build + self._classpath)
+        self._archive = self._jars / f"classes-{sha256(made_for).hexdigest()[:12]}.jsa"
         self._options.write_text(self._archive_option())
         if not (self.data / "logs" / "meta.properties").exists():
             self._format()
@@ -200,6 +227,19 @@ class LocalKafka:
         return f'"-XX:ArchiveClassesAtExit={self._written}"\n' if can_write else ""
 
     def _format(self) -> None:
+        """Format the data directory. Kafka's tool is slow to start, so its result is cached with the jars."""
+        logs, cached = self.data / "logs", self._jars / _BOOTSTRAP
+        if self._is_plain and cached.exists():
+            logs.mkdir(exist_ok=True)
+            _write_whole(logs / _BOOTSTRAP, cached.read_bytes())
+            _write_whole(logs / "meta.properties", _META.format(_new_id(), _new_id()).encode())
+            return
+        self._run_storage_tool()
+        if self._is_plain:
+            with suppress(OSError):  # the cache may be read-only
+                _write_whole(cached, (logs / _BOOTSTRAP).read_bytes())
+
+    def _run_storage_tool(self) -> None:
         archive = [f"-XX:SharedArchiveFile={self._archive}"] if self._archive.exists() else []
         tool = [
             self._java.program,

@@ -21,6 +21,8 @@ from codeconvoy.orchestrator.processes.probe import Probe, probe
 from codeconvoy.workers.backoff import pause_after, sleep_unless
 
 PROBE_EVERY_SECONDS = 1.0
+PROBE_QUIET_EVERY_SECONDS = 5.0
+"""While all processes are healthy, and report the same as before."""
 PROBE_STARTING_EVERY_SECONDS = 0.1
 """While a process starts."""
 _LOG_TAIL_BYTES = 4_000
@@ -112,7 +114,7 @@ class Supervisor:
         self._patience = patience or Patience()
         self._changed = changed
         self._keepers: dict[str, asyncio.Task[None]] = {}
-        self._keeper_ended = asyncio.Event()
+        self._keeper_ended, self._state_changed = asyncio.Event(), asyncio.Event()
 
     def add(self, service: Service, environment: Mapping[str, str]) -> Child:
         """Start one more service, with an environment of its own. Call it before the drain."""
@@ -230,8 +232,10 @@ class Supervisor:
     async def _probe_all(self) -> None:
         """Ask every process how it is, again and again."""
         while True:
+            self._state_changed.clear()
             alive = [child for child in self.children if child.pid is not None]
             found = await asyncio.gather(*(probe(child.port) for child in alive))
+            is_same = found == [child.status for child in alive]
             for child, status in zip(alive, found, strict=True):
                 if child.pid is None or child.draining.is_set():
                     continue
@@ -242,8 +246,13 @@ class Supervisor:
                     self._become(child, State.UNHEALTHY)
                 if child.state is not State.STARTING:
                     self._end_if_hanging(child, status is None or bool(status.hanging))
-            starts = any(child.state is State.STARTING for child in self.children)
-            await asyncio.sleep(PROBE_STARTING_EVERY_SECONDS if starts else PROBE_EVERY_SECONDS)
+            await sleep_unless(self._state_changed, self._probe_pause(is_same))
+
+    def _probe_pause(self, is_same: bool) -> float:
+        states = {child.state for child in self.children}
+        if State.STARTING in states:
+            return PROBE_STARTING_EVERY_SECONDS
+        return PROBE_QUIET_EVERY_SECONDS if is_same and states == {State.RUNNING} else PROBE_EVERY_SECONDS
 
     def _end_if_hanging(self, child: Child, hangs: bool) -> None:
         """End a process that has hung for long enough; SIGABRT has it write its stacks first."""
@@ -259,6 +268,7 @@ class Supervisor:
     def _become(self, child: Child, state: State) -> None:
         if child.state is not state:
             child.state = state
+            self._state_changed.set()
             self._changed(child)
 
     def _signal(self, child: Child, number: int) -> None:

@@ -4,18 +4,22 @@ This is the only table of it. Processes check their topics by it when they start
 `convoy doctor` derive Kafka's rights from it, and docs/asyncapi.yaml is generated from it.
 """
 
+import logging
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.jobs.submissions import SUBMISSIONS
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import MERGE_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.job_projector import JOBS
 from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
+
+logger = logging.getLogger(__name__)
 
 SUBMITTER = "submitter"
 """Any program that submits jobs and reads what became of them."""
@@ -88,8 +92,18 @@ async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
         Unavailable: the broker can't be reached, or one is missing and this user may not create it.
     """
     found = access_by_process(fleet.topics, fleet.roles)
-    needed = [found[name] for name in processes]
-    if any(access.creates_all for access in needed):
-        await fleet.prepare()
-    else:
-        await fleet.prepare({topic for access in needed for topic in access.topics})
+    needed = {topic for name in processes for topic in found[name].topics}
+    standing = standing_topics(fleet)
+    await fleet.prepare(standing if any(found[name].creates_all for name in processes) else needed & standing)
+    if queues := {fleet.topics.tasks(name) for name in processes if name in fleet.roles} - standing:
+        try:
+            await fleet.prepare(queues)
+        except Unavailable:  # a worker need not have the right to create topics
+            logger.info("could not create %s; the orchestrator will, for the first task", ", ".join(queues))
+
+
+def standing_topics(fleet: Fleet) -> set[str]:
+    """The topics that a fleet always has. Any other queue is created by its first worker or task."""
+    # The detector has no right to create the queues that it writes to.
+    written = access_by_process(fleet.topics, fleet.roles)["detector"].writes
+    return {*(one.name for one in fleet.topics.settings(SERVICE_ROLES)), *written}

@@ -18,6 +18,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import announce
+from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.orchestrator.fleet.task_handlers import agent_handler, service_handler
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.jobs.job_metrics import JobMetrics
@@ -138,7 +139,9 @@ class ComponentMaker:
         observer = self._observer(consumer.name)
 
         def make() -> FoldEngine[Any]:
-            return FoldEngine(consumer, context, store, observer=observer)
+            queues = Queues(self._fleet.bus, self._fleet.topics, self._fleet.all_roles())
+            create = queues.create_for if consumer.name == ORCHESTRATOR else None
+            return FoldEngine(consumer, context, store, observer=observer, before_write=create)
 
         return partial(_restarting, name, make, health, self._fleet.redact)
 

@@ -48,7 +48,10 @@ def _probe(port: int) -> Probe | None:
     try:
         health = json.loads(_get(port, "healthz"))
         found: dict[str, dict[str, int]] = {}
-        for family in text_string_to_metric_families(_get(port, "metrics").decode()):
+        lines = _get(port, "metrics").decode().splitlines()
+        # Parsing all histograms would cost more than an idle process does.
+        wanted = "\n".join(line for line in lines if line.startswith(("convoy_agents", "convoy_records")))
+        for family in text_string_to_metric_families(wanted):
             for sample in family.samples:
                 if sample.name == "convoy_agents":
                     component, name = sample.labels["role"], _FIGURES[sample.labels["state"]]

@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.proposals import ProposalRecord, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.bus.kafka.client import persist
 from tests.bench import load
 from tests.bench.figures import Figure
 from tests.bench.fleet_parts import commands
@@ -106,7 +107,7 @@ def _shares(ground: Ground, topics: Topics) -> int:
     group = topics.group(f"worker.{ROLE}")
     admin = AdminClient({"bootstrap.servers": ground.kafka, "log_level": 2})
     admin.list_topics(timeout=10.0)  # connected: see `BrokerAdmin`
-    described = admin.describe_consumer_groups([group], request_timeout=10.0)[group].result()
+    described = persist(lambda: admin.describe_consumer_groups([group])[group].result(), FIRST_SECONDS)
     shares = [len(member.assignment.topic_partitions) for member in described.members]
     return sum(share > 0 for share in shares) if sum(shares) == topics.partitions else 0
 

@@ -60,7 +60,7 @@ SHARED = "shared"
 SESSION_MS = 6_000
 """The least that a broker's defaults allow: after so long a killed process is missed."""
 FETCH_MS = 500
-"""How often an idle consumer asks. With our usual 100 ms, idle fleets take a third more CPU."""
+"""How often an idle consumer fetches. A partition that moves to it waits up to so long."""
 READY_SECONDS = 60.0
 JOB_SECONDS = 120.0
 AT_ONCE = 4

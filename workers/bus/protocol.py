@@ -97,6 +97,10 @@ class Consumer(Protocol):
         """
         ...
 
+    def wakeup(self) -> None:
+        """Make the running poll, or else the next one, return before its timeout."""
+        ...
+
     async def positions(self) -> Mapping[TopicPartition, int]:
         """For each assigned partition the next offset to be read: past offsets that hold no record, such as
         the markers of transactions that other programs make."""

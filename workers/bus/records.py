@@ -4,7 +4,9 @@ A log's records are folded under their keys. One that is about another workspace
 says would be folded into a stranger's state: it is as unreadable as garbage.
 """
 
-from typing import TypeVar
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Generic, TypeVar
 
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Flaw, Undecodable
@@ -28,6 +30,34 @@ def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
     if own != record.key:
         raise Undecodable(Flaw.WRONG_TYPES, f"its key is {record.key[:200]!r}, and it is about {own[:200]!r}")
     return value
+
+
+class ReadAhead(Generic[R]):
+    """Decodes each record of a batch once, for a fold that looks at the batch before it folds it."""
+
+    def __init__(self, codec: Codec, kind: type[R]) -> None:
+        self._codec = codec
+        self._kind: type[R] = kind
+        self._values: dict[tuple[str, bytes], R] = {}
+        self._is_folding = False
+
+    def peek(self, records: Iterable[Record]) -> Iterator[R]:
+        """Yield the values of the records that can be decoded."""
+        if self._is_folding:  # a new batch: drop what a stopped partition has left of the last one
+            self._values, self._is_folding = {}, False
+        for record in records:
+            with suppress(Undecodable):
+                value = self._values[record.key, record.value] = decoded(self._codec, record, self._kind)
+                yield value
+
+    def take(self, record: Record) -> R:
+        """Return the value of a record, and forget it.
+
+        Raises:
+            Undecodable: as for `decoded`.
+        """
+        self._is_folding = True
+        return self._values.pop((record.key, record.value), None) or decoded(self._codec, record, self._kind)
 
 
 def key_of(value: ProposalRecord | StoredResult | Event | JobFact) -> str:

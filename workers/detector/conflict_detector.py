@@ -21,7 +21,7 @@ from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.schemas.workspace.landing import fold
 from codeconvoy.schemas.workspace.state import Workspace
 from codeconvoy.workers.bus.protocol import Outgoing, Record
-from codeconvoy.workers.bus.records import decoded
+from codeconvoy.workers.bus.records import ReadAhead
 from codeconvoy.workers.detector.answers import DETECTOR, fact_of, merge_task_of, shortened
 from codeconvoy.workers.detector.events import events_of
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Wanted
@@ -38,6 +38,7 @@ class Detector(FoldConsumer[Workspace]):
 
     def __init__(self, codec: Codec, topics: Topics) -> None:
         self._codec, self._topics = codec, topics
+        self._proposals = ReadAhead(codec, ProposalRecord)
         self.topic = topics.proposals
 
     @override
@@ -48,7 +49,7 @@ class Detector(FoldConsumer[Workspace]):
     async def load(
         self, wanted: Mapping[str, Wanted[Workspace]], read: ReadFields
     ) -> Mapping[str, Workspace]:
-        return await workspace_fields.load_for(self._codec, wanted, read)
+        return await workspace_fields.load_for(self._proposals, wanted, read)
 
     @override
     def dump(self, key: str, before: Workspace | None, after: Workspace) -> Mapping[str, bytes | None]:
@@ -69,7 +70,7 @@ class Detector(FoldConsumer[Workspace]):
 
     @override
     def step(self, state: Workspace, record: Record, now: int) -> tuple[Workspace, Sequence[Outgoing]]:
-        proposal = decoded(self._codec, record, ProposalRecord)
+        proposal = self._proposals.take(record)
         after, verdict = fold(state, proposal, record.offset)
         outputs = list(self._events(events_of(proposal, verdict, state, record.offset)))
         if (fact := fact_of(proposal, verdict, record.offset)) is not None:

@@ -106,3 +106,5 @@ class FoldLimits:
     """After which the fact about a wait that has run out is written again, if it has not come back."""
     tick_seconds: float = 1.0
     skip_check_seconds: float = 2.0
+    idle_seconds: float = 4.0
+    """After so long with nothing to do, the engine ticks only this often. A record still wakes it at once."""

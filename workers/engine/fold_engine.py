@@ -18,7 +18,7 @@ without outputs.
 import asyncio
 import logging
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Generic, TypeVar
@@ -26,7 +26,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from codeconvoy.schemas.errors import Fenced, PartitionLost, TornState, Unavailable, Undecodable
-from codeconvoy.workers.bus.protocol import Committed, Consumer, Producer, Record, TopicPartition
+from codeconvoy.workers.bus.protocol import Committed, Consumer, Outgoing, Producer, Record, TopicPartition
 from codeconvoy.workers.bus.tracing import carried, context_in
 from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits, Observer, Wanted
@@ -35,6 +35,7 @@ from codeconvoy.workers.engine.recent_outputs import RecentOutputs
 from codeconvoy.workers.engine.start_offsets import readable, watermarks
 from codeconvoy.workers.engine.state_cache import Kept
 from codeconvoy.workers.engine.stopped_partitions import Stops
+from codeconvoy.workers.engine.wakeup import woken_by
 from codeconvoy.workers.store.partition_state import LIVE, StateStore, Write
 from codeconvoy.workers.store.reads import in_parts
 
@@ -53,7 +54,10 @@ class FoldEngine(Generic[S]):
         store: StateStore,
         limits: FoldLimits | None = None,
         observer: Observer[S] | None = None,
+        before_write: Callable[[Sequence[Outgoing]], Awaitable[None]] | None = None,
     ) -> None:
+        """`before_write` is given the outputs of each batch, and may create their topics."""
+        self._before_write = before_write
         self._what, self._context, self._store = consumer, context, store
         self._limits, self._observer = limits or FoldLimits(), observer
         self._metrics, self._now = context.metrics, context.now
@@ -62,6 +66,8 @@ class FoldEngine(Generic[S]):
         self._owner = f"{context.instance}/{uuid.uuid4().hex[:12]}"
         self._partitions: dict[int, Partition] = {}
         self._states = Kept[S](self._limits.states, self._limits.state_bytes, consumer.weigh)
+        self._consumer: Consumer
+        self._tick_at = self._active_at = 0.0
         self._disconnects = 0
         self._committed: Mapping[TopicPartition, Committed] = {}
 
@@ -71,34 +77,50 @@ class FoldEngine(Generic[S]):
         Raises:
             BusError, Unavailable: the process must start anew: a service is away, or a state is lost.
         """
-        context, limits = self._context, self._limits
+        context = self._context
         producer = context.bus.producer(f"{context.group}.{context.instance}")
-        consumer = context.bus.consumer(context.group, [self._what.topic], self, context.instance)
-        last_tick = last_skip_check = 0.0
-        clock = asyncio.get_running_loop().time
+        consumer = self._consumer = context.bus.consumer(
+            context.group, [self._what.topic], self, context.instance
+        )
         try:
-            while not stop.is_set():
-                records = await consumer.poll(limits.batch, limits.poll_seconds)
-                began = clock()
-                batches = await self._fold(records)
-                if began - last_tick >= limits.tick_seconds:
-                    last_tick = began
-                    await self._tick(consumer, batches)
-                if began - last_skip_check >= limits.skip_check_seconds and self._stops:
-                    last_skip_check = began
-                    await self._try_skip(consumer, batches)
-                with self._commit_seconds.time() if batches else nullcontext():
-                    await self._write(producer, batches)
-                context.health.turned(progressed=bool(batches), behind=bool(records))
-                if batches and len(records) < limits.batch:
-                    took = clock() - began
-                    await asyncio.sleep(max(0.0, min(limits.rest * took, limits.beat_seconds - took)))
+            with woken_by(stop, consumer):
+                await self._turn(stop, consumer, producer)
             await self._commit(consumer)
         finally:
             for number in self._partitions:
                 self._forget(number)
             await consumer.close()
             await producer.close()
+
+    async def _turn(self, stop: asyncio.Event, consumer: Consumer, producer: Producer) -> None:
+        context, limits = self._context, self._limits
+        clock, last_skip_check = asyncio.get_running_loop().time, 0.0
+        while not stop.is_set():
+            records = await consumer.poll(limits.batch, self._poll_seconds(clock()))
+            began = clock()
+            batches = await self._fold(records)
+            if began >= self._tick_at:
+                self._tick_at = began + limits.tick_seconds
+                await self._tick(consumer, batches)
+            if began - last_skip_check >= limits.skip_check_seconds and self._stops:
+                last_skip_check = began
+                await self._try_skip(consumer, batches)
+            with self._commit_seconds.time() if batches else nullcontext():
+                await self._write(producer, batches)
+            context.health.turned(progressed=bool(batches), behind=bool(records))
+            if batches:
+                self._active_at = began
+            if batches and len(records) < limits.batch:
+                took = clock() - began
+                await asyncio.sleep(max(0.0, min(limits.rest * took, limits.beat_seconds - took)))
+
+    def _poll_seconds(self, now: float) -> float:
+        """How long the next poll may wait for a record."""
+        limits = self._limits
+        is_waiting = self._stops or any(partition.due for partition in self._partitions.values())
+        if is_waiting or now - self._active_at < limits.idle_seconds:
+            return limits.poll_seconds
+        return max(limits.poll_seconds, limits.idle_seconds)
 
     # The rebalance listener -------------------------------------------------------------------
 
@@ -127,6 +149,9 @@ class FoldEngine(Generic[S]):
             self._partitions[at.partition] = partition
             logger.info("assigned %s/%s from %s, live at %s", at.topic, at.partition, position, live_from)
         self._metrics.rebalances.inc()
+        # Readers wait for the tick that marks these partitions as live.
+        self._tick_at = self._active_at = asyncio.get_running_loop().time()
+        self._consumer.wakeup()
         return readable(starts, limits)
 
     async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
@@ -260,6 +285,8 @@ class FoldEngine(Generic[S]):
     async def _write(self, producer: Producer, batches: Mapping[int, Batch[S]]) -> None:
         outputs = [output for batch in batches.values() for output in (*batch.again, *batch.outputs)]
         if outputs:
+            if self._before_write is not None:
+                await self._before_write(outputs)
             await producer.write(outputs)
         writes = [
             Write(number, self._partitions[number].position, batch.position, self._changes(number, batch))

@@ -48,9 +48,9 @@ class PoolLimits:
     """Of all records read and not done, before all reading pauses."""
     batch: int = 500
     """Records that one poll may bring."""
-    poll_seconds: float = 0.05
-    idle_poll_seconds: float = 0.5
-    """How long a poll waits where nothing is in hand."""
+    poll_seconds: float = 0.25
+    idle_poll_seconds: float = 2.5
+    """How long a poll waits if no task is in hand: less than `stale_seconds`."""
     beat_seconds: float = 0.1
     """Between two commits of offsets."""
     drain_seconds: float = 5.0

@@ -34,6 +34,7 @@ from codeconvoy.workers.engine.lanes import Assignment, Job, Lane, Lanes
 from codeconvoy.workers.engine.start_offsets import readable, watermarks
 from codeconvoy.workers.engine.starter import Starter
 from codeconvoy.workers.engine.stopped_partitions import Stops
+from codeconvoy.workers.engine.wakeup import woken_by
 from codeconvoy.workers.redact import Redact
 
 logger = logging.getLogger(__name__)
@@ -87,6 +88,7 @@ class PoolEngine:
                 context.group, [self._topic], self, context.instance, outlasts_outages=True
             )
             stack.push_async_callback(self._consumer.close)
+            stack.enter_context(woken_by(stop, self._consumer))
             # Whoever starts anew in this process must not meet a task that has not ended yet.
             stack.push_async_callback(self._leave, (), None)
             stack.push_async_callback(self._starter.stop)
@@ -240,6 +242,8 @@ class PoolEngine:
             # The slot is free now: what waits for it need not wait for the turn of the loop.
             self._lanes.ended(lane, task)
             self._start()
+            if job.assignment.is_paused or job.retries:  # the loop resumes partitions, and times retries
+                self._consumer.wakeup()
 
     async def _write(self, job: Job, outputs: Sequence[Outgoing]) -> None:
         """Write what came of a task, unless its partition was taken away: its new owner does it."""

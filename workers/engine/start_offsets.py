@@ -21,7 +21,9 @@ async def watermarks(bus: Bus, partitions: Iterable[TopicPartition]) -> Watermar
     """Where partitions begin and end now."""
     reader = bus.reader()
     try:
-        return {at: await reader.watermarks(at) for at in partitions}
+        # One request tells which partitions are empty. Each other one takes two more.
+        ends = await reader.ends(list(partitions))
+        return {at: await reader.watermarks(at) if end else (0, 0) for at, end in ends.items()}
     finally:
         await reader.close()
 

@@ -16,7 +16,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.schemas.workspace.landing import Verdict, fold
 from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.bus.protocol import Outgoing, Record
-from codeconvoy.workers.bus.records import decoded
+from codeconvoy.workers.bus.records import ReadAhead, decoded
 from codeconvoy.workers.engine.fold_consumer import Changes, FoldConsumer, Observer, Wanted, not_loaded
 from codeconvoy.workers.projection import workspace_fields
 from codeconvoy.workers.projection.fields import (
@@ -68,7 +68,7 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
     name = WORKSPACES
 
     def __init__(self, codec: Codec, topics: Topics) -> None:
-        self._codec = codec
+        self._proposals = ReadAhead(codec, ProposalRecord)
         self.topic = topics.proposals
 
     @override
@@ -81,7 +81,7 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
     ) -> Mapping[str, ProjectedWorkspace]:
         known = {key: one.state.workspace if one.state else None for key, one in wanted.items()}
         asked = {key: Wanted(known[key], one.records) for key, one in wanted.items()}
-        loaded = {**known, **await workspace_fields.load_for(self._codec, asked, read)}
+        loaded = {**known, **await workspace_fields.load_for(self._proposals, asked, read)}
         # What has landed is written by now.
         return {key: ProjectedWorkspace(workspace=one) for key, one in loaded.items() if one is not None}
 
@@ -104,7 +104,7 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
     def step(
         self, state: ProjectedWorkspace, record: Record, now: int
     ) -> tuple[ProjectedWorkspace, Sequence[Outgoing]]:
-        proposal = decoded(self._codec, record, ProposalRecord)
+        proposal = self._proposals.take(record)
         before = state.workspace
         after, verdict = fold(before, proposal, record.offset)
         if after is before:

@@ -12,13 +12,10 @@ was looked for and is not there is remembered as a default value, which is never
 """
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 import msgspec
 
-from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.landing import Needs, needs
@@ -35,7 +32,7 @@ from codeconvoy.schemas.workspace.state import (
     Round,
     Workspace,
 )
-from codeconvoy.workers.bus.protocol import Record
+from codeconvoy.workers.bus.records import ReadAhead
 from codeconvoy.workers.engine.fold_consumer import Wanted
 from codeconvoy.workers.store.reads import ReadFields
 
@@ -141,20 +138,11 @@ def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
 
 
 async def load_for(
-    codec: Codec, wanted: Mapping[str, Wanted[Workspace]], read: ReadFields
+    proposals: ReadAhead[ProposalRecord], wanted: Mapping[str, Wanted[Workspace]], read: ReadFields
 ) -> Mapping[str, Workspace]:
     """Read what workspaces of one partition lack for the records that are folded next: see `FoldConsumer`."""
-    asked = {name: (one.state, _needs_of(codec, one.records)) for name, one in wanted.items()}
+    asked = {name: (one.state, [*map(needs, proposals.peek(one.records))]) for name, one in wanted.items()}
     return await load(asked, read)
-
-
-def _needs_of(codec: Codec, records: Sequence[Record]) -> list[Needs]:
-    """What folding these records looks at. Those that can't be read are dealt with when they are folded."""
-    found = []
-    for record in records:
-        with suppress(Undecodable):
-            found.append(needs(codec.decode(record.value, ProposalRecord)))
-    return found
 
 
 async def load(

@@ -45,6 +45,8 @@ class KafkaBus(Bus):
         self, settings: Mapping[str, str], *, embedded: bool = False, patience: float = PATIENCE_SECONDS
     ) -> None:
         self._settings, self._embedded, self._patience = dict(settings), embedded, patience
+        if embedded:  # the mock answers an empty fetch only after its whole wait, even if a record arrives
+            self._settings.setdefault("fetch.wait.max.ms", "100")
         self._clients: list[Client] = []
         self._admin: AdminClient | None = None
         self._complaints = Complaints(settings, patience)

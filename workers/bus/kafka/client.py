@@ -54,17 +54,19 @@ DENIED = (
 )
 """How the broker refuses what a user has no right to."""
 _CONSUMER = {
-    "queued.min.messages": 200,
     "queued.max.messages.kbytes": 8_192,
     "fetch.queue.backoff.ms": 20,
-    "fetch.wait.max.ms": 100,
+    # A new record ends the wait at once. Empty fetches are the main cost of an idle fleet, but a partition
+    # that is assigned, resumed or sought has to wait for the pending one.
+    "fetch.wait.max.ms": 1_000,
 }
 _READER = {
     # A seek waits for the response to the last fetch. At the end of a log the broker holds it back so long,
     # and whoever asks for it waits: what is given for consumers does not count.
     "fetch.wait.max.ms": 10,
+    "queued.min.messages": 200,
 }
-_CLASSIC = {"session.timeout.ms": 9_000, "heartbeat.interval.ms": 1_000}
+_CLASSIC = {"session.timeout.ms": 9_000, "heartbeat.interval.ms": 2_000}
 """A killed worker's partitions go on elsewhere after nine seconds. With `group.protocol=consumer` the
 broker sets these (`group.consumer.session.timeout.ms`), and refuses clients that do."""
 _MEMBER = {
@@ -104,6 +106,8 @@ def consumer_settings(given: Mapping[str, str], group: str, client_id: str) -> S
     tunable: Settings = {**_ALL, **_CONSUMER, **_MEMBER}
     if given.get("group.protocol", "classic") == "classic":
         tunable |= _CLASSIC
+        if "session.timeout.ms" in given:  # which may be much shorter
+            tunable["heartbeat.interval.ms"] = 1_000
         rules["partition.assignment.strategy"] = "cooperative-sticky"
     return {**tunable, **_for_consumers(given), **rules, "group.id": group, "client.id": client_id}
 

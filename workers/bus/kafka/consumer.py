@@ -42,10 +42,12 @@ from codeconvoy.workers.bus.protocol import (
     TopicPartition,
 )
 
-_SLICE_SECONDS, _IDLE_SLICE_SECONDS = 0.01, 0.1
-"""How long one look for records may keep other requests waiting. Each look costs CPU, even if none comes."""
-_IDLE_SECONDS = 1.0
-"""Without records, until a consumer is idle."""
+_SLICE_SECONDS, _IDLE_SLICE_SECONDS = 0.02, 0.5
+"""The shortest and the longest wait for a record. It can't be interrupted, so other requests wait, too."""
+_IDLE_SHARE = 0.04
+"""Each wait costs CPU, so it grows to this share of the time since the last record."""
+_IDLE_POLL_SECONDS = 2.0
+"""A caller that polls for so long has no task in flight."""
 _COMMITTED_SECONDS = 45.0
 """For a coordinator that is moving, or away for a moment."""
 _RESET_SECONDS = 5.0
@@ -123,7 +125,7 @@ class KafkaConsumer(Consumer):
         """How often partitions were taken away."""
         self.disconnects = 0
         self._check = BrokerCheck(settings, topics[0])
-        self.is_closed = False
+        self.is_closed = self._is_woken = False
         # Subscribing only notes the topics; the group is joined in the first poll.
         self._consumer = Client({**settings, "error_cb": self._on_error})
         self._consumer.subscribe(
@@ -147,6 +149,10 @@ class KafkaConsumer(Consumer):
             with suppress(BusError):  # closed meanwhile: nobody will poll again
                 self._owner.call(abandon)
             raise
+
+    @override
+    def wakeup(self) -> None:
+        self._is_woken = True
 
     @override
     async def positions(self) -> Mapping[TopicPartition, int]:
@@ -185,13 +191,17 @@ class KafkaConsumer(Consumer):
         deadline = time.monotonic() + timeout
         while not (poll.abandoned or self._failure or self._held):
             now = time.monotonic()
-            most = _SLICE_SECONDS if now - self._read_at < _IDLE_SECONDS else _IDLE_SLICE_SECONDS
+            most = min(max(_SLICE_SECONDS, _IDLE_SHARE * (now - self._read_at)), _IDLE_SLICE_SECONDS)
             self._fetch(max_records, min(most, max(0.0, deadline - now)))
             self._owner.serve_waiting()
-            if time.monotonic() >= deadline:
+            if self._is_woken:
+                self._is_woken = False
                 break
-        if (gone := self._check.find_failure(self._consumer)) is not None:
-            self._fail(as_bus_error(gone))
+            if time.monotonic() >= deadline:
+                self._check_broker(timeout)
+                break
+        if self._held:
+            self._check.note_answer()
         self._give_up_away()
         if self._failure:
             raise self._failure
@@ -199,6 +209,14 @@ class KafkaConsumer(Consumer):
             return []
         ready, self._held = self._held[:max_records], self._held[max_records:]
         return ready
+
+    def _check_broker(self, timeout: float) -> None:
+        if self._held:  # the question would wait behind the pending fetch, and the records with it
+            return
+        # Tasks in flight survive an outage only if it is noticed before the session ends.
+        has_tasks = self._outlasts_outages and timeout < _IDLE_POLL_SECONDS
+        if (gone := self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)) is not None:
+            self._fail(as_bus_error(gone))
 
     def _fetch(self, max_records: int, seconds: float) -> None:
         """Hold what is there, waiting for the first record at most so long. consume() would wait on

@@ -9,6 +9,7 @@ import asyncio
 import threading
 from collections import deque
 from collections.abc import Sequence
+from functools import cached_property
 from queue import SimpleQueue
 
 from confluent_kafka import KafkaError, KafkaException, Message
@@ -90,13 +91,17 @@ class KafkaProducer(Producer):
         self._answers = _Answers()
         self._complaints = Complaints(settings)
         self._settings = {**settings, "error_cb": self._complaints}
-        self._producer = Client(self._settings)
         self._unserved: SimpleQueue[str] = SimpleQueue()
-        """A topic of each write, so that nobody polls for nothing."""
+        """A topic of each write, so that nobody polls for nothing. An empty one ends the thread."""
         self.client_id: str = settings["client.id"]
         self.is_closed = False
         self._thread = threading.Thread(target=self._serve, name="kafka-producer", daemon=True)
         self._thread.start()
+
+    @cached_property
+    def _producer(self) -> Client:
+        """The client is made for the first write: its threads cost CPU even if it writes nothing."""
+        return Client(self._settings)
 
     @override
     async def write(self, outputs: Sequence[Outgoing]) -> None:
@@ -151,13 +156,10 @@ class KafkaProducer(Producer):
     def _serve(self) -> None:
         """On the thread: serve delivery reports while there are some to come."""
         known = None
-        while True:
-            topic = self._unserved.get()
+        while topic := self._unserved.get():
             client = self._producer
             if client is not known and len(client):
                 find_leaders(client, topic)
                 known = client
             while len(client):
                 client.poll(_POLL_SECONDS)
-            if self.is_closed:
-                return

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from functools import cached_property, partial
 
 from confluent_kafka import Consumer, KafkaError, Message
 from typing_extensions import override
@@ -13,6 +13,7 @@ from codeconvoy.schemas.errors import BusError
 from codeconvoy.workers.bus.kafka.client import (
     Complaints,
     OwnerThread,
+    Settings,
     as_bus_error,
     as_kafka,
     as_record,
@@ -39,9 +40,7 @@ class KafkaReader(Reader):
         self._settings = reader_settings(given)
         self._complaints = Complaints(given, patience)
         self._owner = OwnerThread("kafka-reader")
-        self._consumer = Consumer(self._settings)
-        # A client of its own: nobody who asks for an end waits for a record that another one reads.
-        self._ends = Consumer({**self._settings, "error_cb": self._complaints})
+        self._clients: list[Consumer] = []
         self._ends_thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="kafka-ends")
         self._at: TopicPartition | None = None
         self._passed: dict[TopicPartition, int] = {}
@@ -50,6 +49,20 @@ class KafkaReader(Reader):
         self._delivered = 0
         self._idle_timer: asyncio.TimerHandle | None = None
         self.is_closed = False
+
+    @cached_property
+    def _consumer(self) -> Consumer:
+        return self._open(self._settings)
+
+    @cached_property
+    def _ends(self) -> Consumer:
+        """A second client, so that a question for an end does not wait for a read."""
+        return self._open({**self._settings, "error_cb": self._complaints})
+
+    def _open(self, settings: Settings) -> Consumer:
+        """Make a client. That waits for its first use, since its threads cost CPU even if it is idle."""
+        self._clients.append(client := Consumer(settings))
+        return client
 
     @override
     async def watermarks(self, partition: TopicPartition) -> tuple[int, int]:
@@ -93,8 +106,6 @@ class KafkaReader(Reader):
             if self._idle_timer is not None:
                 self._idle_timer.cancel()
             await self._owner.run(self._close)
-            await asyncio.get_running_loop().run_in_executor(self._ends_thread, self._ends.close)
-            self._ends_thread.shutdown(wait=False)
 
     def _unassign_when_idle(self) -> None:
         if self._idle_timer is not None:
@@ -163,5 +174,7 @@ class KafkaReader(Reader):
             self._consumer.unassign()
 
     def _close(self) -> None:
-        self._consumer.close()
+        self._ends_thread.shutdown()
+        for client in self._clients:
+            client.close()
         self._owner.stop()

@@ -70,7 +70,7 @@ class MemoryConsumer(Consumer):
         self._rebalance: asyncio.Future[None] | None = None
         self._positions: dict[TopicPartition, int] = {}
         self._paused: set[TopicPartition] = set()
-        self._joined = self._dead = self._closing = self._closed = False
+        self._joined = self._dead = self._closing = self._closed = self._is_woken = False
         self._losses = 0
         """How often partitions were taken away."""
         self.disconnects = 0
@@ -84,9 +84,15 @@ class MemoryConsumer(Consumer):
             await self._follow_group()
             if records := self._take(max_records):
                 return records
-            if now() >= deadline:
+            if now() >= deadline or self._is_woken:
+                self._is_woken = False
                 return []
             await self._process.wakers.wait(self._positions, self._wake_at(deadline))
+
+    @override
+    def wakeup(self) -> None:
+        self._is_woken = True
+        self._process.wakers.wake()
 
     @override
     async def positions(self) -> Mapping[TopicPartition, int]:

@@ -98,7 +98,7 @@ def test_a_member_that_never_finds_its_broker_again_is_given_up(
     broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(broker_check, "ASK_SECONDS", 0.1)
-    given = {"bootstrap.servers": f"127.0.0.1:{broker.port}"}
+    given = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "fetch.wait.max.ms": "10"}
 
     async def go() -> None:
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
@@ -124,7 +124,7 @@ def test_a_member_whose_broker_is_away_is_kept(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(broker_check, "ANSWER_SECONDS", 0.01)
 
     async def go() -> None:
-        given = {"bootstrap.servers": CLOSED}
+        given = {"bootstrap.servers": CLOSED, "fetch.wait.max.ms": "10"}
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
         for _ in range(3 * broker_check.UNANSWERED):
             assert await member.poll(1, 0.01) == []
@@ -208,7 +208,7 @@ def test_what_the_client_refuses_in_a_callback_reaches_the_caller(broker: Broker
     """But not that a member, stopped for long, loses partitions that it was never given."""
 
     async def go() -> None:
-        given = {"bootstrap.servers": f"127.0.0.1:{broker.port}"}
+        given = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "fetch.wait.max.ms": "10"}
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
         never_given = [KafkaPartition("t", 0)]
         await member._owner.run(lambda: member._on_lost(member._consumer, never_given))

@@ -1,0 +1,29 @@
+"""Creates the queue of a role when its first task is dispatched.
+
+Most roles are never used, and each queue costs a broker's partitions and start-up time.
+"""
+
+from collections.abc import Iterable, Sequence
+
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.bus.protocol import Bus, Outgoing
+
+
+class Queues:
+    """The task queues of some roles, which may not exist yet."""
+
+    def __init__(self, bus: Bus, topics: Topics, roles: Sequence[str]) -> None:
+        self._bus, self._partitions = bus, topics.partitions
+        names = set(map(topics.tasks, roles))
+        self._unchecked = {one.name: one.config for one in topics.settings(tuple(roles)) if one.name in names}
+
+    async def create_for(self, outputs: Iterable[Outgoing]) -> None:
+        """Create the missing queues that these records go to.
+
+        Raises:
+            Unavailable: the broker can't be reached, or refuses.
+        """
+        if new := {one.topic: self._unchecked[one.topic] for one in outputs if one.topic in self._unchecked}:
+            await self._bus.create_topics(new, self._partitions)
+            for name in new:
+                del self._unchecked[name]

@@ -1,0 +1,23 @@
+"""A role gets its queue with its first task."""
+
+import asyncio
+
+from codeconvoy.orchestrator.fleet.queues import Queues
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.bus.memory.broker import MemoryBroker
+from codeconvoy.workers.bus.memory.bus import MemoryBus
+from codeconvoy.workers.bus.protocol import Outgoing
+
+
+def test_only_the_queues_that_are_written_to_are_created() -> None:
+    topics = Topics(partitions=3)
+    used, unused = topics.tasks("used"), topics.tasks("unused")
+
+    async def go() -> None:
+        bus = MemoryBus(MemoryBroker())
+        queues = Queues(bus, topics, ["used", "unused"])
+        for _ in range(2):
+            await queues.create_for([Outgoing(name, "key", b"") for name in (used, used, topics.jobs)])
+            assert await bus.partition_counts([used, unused, topics.jobs]) == {used: 3}
+
+    asyncio.run(go())

@@ -328,7 +328,8 @@ def gate_events(before: Look | None, look: Look) -> Iterator[str]:
     """What has happened at the gate between two looks, and how the branch has grown, a line each."""
     yield from gate_changes(look.job, before.gate if before else None, look.gate)
     old, new = before.job.published if before else None, look.job.published
-    if new is not None and not look.job.ended and new.commits > (old.commits if old else 0):
+    held = old.commits if old else look.job.since  # what earlier jobs have published is no news
+    if new is not None and not look.job.ended and new.commits > held:
         yield f"published {plain(new.branch)}: {counted(new.commits, 'commit')}"
 
 

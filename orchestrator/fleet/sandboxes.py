@@ -19,5 +19,5 @@ def preparations_of(
     settings: SandboxSettings, cache: Path, refused: Collection[str], *, unsandboxed: bool
 ) -> Preparations:
     """Return the runner of `prepare` commands."""
-    policy = SandboxPolicy(toolchains_of(settings), refused, unsandboxed)
+    policy = SandboxPolicy(toolchains_of(settings), refused, unsandboxed, settings.overlay_files)
     return Preparations(cache, policy, settings.prepared_megabytes)

@@ -20,7 +20,7 @@ from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
-from codeconvoy.workers.sandbox.limits import PREPARED_MEGABYTES
+from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
 from codeconvoy.workers.toolchains.mirrors import WebOrigin
 
 ENV_PREFIX = "CONVOY_"
@@ -98,6 +98,7 @@ class SandboxSettings:
     mirrors: tuple[str, ...] = ()
     prepared_megabytes: int = PREPARED_MEGABYTES
     submodule_hosts: tuple[str, ...] = ()
+    overlay_files: int = OVERLAY_FILES
 
 
 class Settings(BaseSettings):
@@ -153,6 +154,8 @@ class Settings(BaseSettings):
     """Further package repositories that `prepare` may reach. A login in a URL stays with the worker."""
     prepared_megabytes: Annotated[int, Field(ge=1)] = PREPARED_MEGABYTES
     """The size limit of all stored results of `prepare`. The least recently used are removed first."""
+    overlay_files: Annotated[int, Field(ge=0)] = OVERLAY_FILES
+    """Checkouts with at least this many files share one copy of them through overlayfs; 0: none do."""
     submodule_hosts: Annotated[tuple[_Host, ...], NoDecode, _split_at(", ")] = ()
     """The hosts from which submodules may be fetched, with the worker's git credentials."""
     own_machine: bool = False
@@ -201,6 +204,7 @@ class Settings(BaseSettings):
             self.sandbox_mirrors,
             self.prepared_megabytes,
             self.submodule_hosts,
+            self.overlay_files,
         )
 
     @property

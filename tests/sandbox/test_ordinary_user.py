@@ -18,7 +18,13 @@ ORDINARY = (sys.executable, "-m", "tests.support.ordinary_user")
 def test_the_sandbox_holds_for_an_ordinary_user_too(tmp_path: Path) -> None:
     if os.geteuid() != 0:
         return  # every other test of the suite shows it
-    names = ("test_attacks.py", "test_agents.py", "test_preparation.py", "test_toolchains.py")
+    names = (
+        "test_attacks.py",
+        "test_agents.py",
+        "test_overlays.py",
+        "test_preparation.py",
+        "test_toolchains.py",
+    )
     suites = [str(Path(__file__).with_name(name)) for name in names]
     again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *suites]
     done = subprocess.run(

@@ -1,42 +1,44 @@
 """Reads the files that a program has touched as git would store them."""
 
-import os
 import stat
-from collections.abc import Mapping, Set
+from collections.abc import Set
 from functools import cached_property
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.workers.checkouts.conversions import LFS, Conversions
 from codeconvoy.workers.checkouts.ignored import MAX_RULES_BYTES
+from codeconvoy.workers.checkouts.listing import Listing
 from codeconvoy.workers.checkouts.names import stays_inside
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.attributes import FILE_NAME
-from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.sandbox.directory import Directory
 
 
 class BlobReader:
     """Applies the `.gitattributes` as the program has left them. It serves one listing of a checkout."""
 
-    def __init__(
-        self, directory: Directory, tree: SnapshotTree, files: Mapping[str, os.stat_result], touched: Set[str]
-    ) -> None:
+    def __init__(self, directory: Directory, tree: SnapshotTree, listing: Listing, touched: Set[str]) -> None:
         """Evaluate the attributes of the touched files.
 
         Args:
             directory: the checkout.
             tree: its snapshot.
-            files: all of its files.
+            listing: its files.
             touched: those that may differ from the snapshot.
         """
         self._directory, self._tree = directory, tree
-        self._conversions = self._read_rules(files, touched)
+        files = listing.files
+        self._conversions = self._read_rules(listing, touched)
         self.paths = set(touched)
         """The files whose blobs may differ from the snapshot."""
+        self.out_of_lfs = set[str]()
+        """Files that must now be stored with their content, although nobody may have written them."""
         if self._conversions is not tree.conversions:
-            # A file that is taken out of LFS must be stored with its content, although nobody has written it.
-            were_large = {path for path, how in tree.conversions.find(files).items() if how.driver == LFS}
-            self.paths |= were_large - self._conversions.find(were_large).keys()
+            were_large = {
+                path for path, how in tree.conversions.find(tree.files).items() if how.driver == LFS
+            }
+            self.out_of_lfs = were_large - self._conversions.find(were_large).keys() - listing.gone
+            self.paths |= self.out_of_lfs & files.keys()
         self._how = self._conversions.find([path for path in self.paths if stat.S_ISREG(files[path].st_mode)])
 
     def read(self, path: str, limit: int) -> bytes | None:
@@ -63,18 +65,18 @@ class BlobReader:
     def _committed(self) -> frozenset[str]:
         return frozenset(entry.blob for entry in self._tree.committed.values())
 
-    def _read_rules(self, files: Mapping[str, os.stat_result], touched: Set[str]) -> Conversions:
-        tree = self._tree
+    def _read_rules(self, listing: Listing, touched: Set[str]) -> Conversions:
+        tree, files = self._tree, listing.files
         changed = [
             path
-            for path in touched | (tree.files.keys() - files.keys())
+            for path in touched | listing.gone
             if path.rpartition("/")[2] == FILE_NAME and not tree.obstacle(path)
         ]
         if not changed:
             return tree.conversions
         rules = {
             path: self._directory.read(path, MAX_RULES_BYTES) or b""
-            for path in {*attribute_files(tree.files), *changed}
-            if path in files and stat.S_ISREG(files[path].st_mode)
+            for path in {*tree.attribute_files, *changed} - listing.gone
+            if path not in files or stat.S_ISREG(files[path].st_mode)
         }
         return tree.conversions.under(rules, tree.submodules)

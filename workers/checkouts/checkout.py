@@ -8,7 +8,8 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -19,14 +20,14 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.checkouts.blob_reader import BlobReader
 from codeconvoy.workers.checkouts.git_directory import (
-    IndexChanges,
     current_branch,
     detached_at,
-    index_of,
     make_submodule,
     move_repository,
 )
+from codeconvoy.workers.checkouts.git_index import IndexChanges
 from codeconvoy.workers.checkouts.listing import Listing, list_files
+from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.checkouts.replacement import replace_files
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
@@ -107,26 +108,32 @@ class _Edits(NamedTuple):
 class Checkout:
     """Made by `Checkouts.open`. The directory is the caller's to remove."""
 
-    def __init__(self, path: Path, tree: SnapshotTree, newer: Newer) -> None:
+    def __init__(self, path: Path, tree: SnapshotTree, newer: Newer, overlay: Overlay | None = None) -> None:
         """Write the files of a snapshot, and a git repository, to an empty directory.
 
         Args:
             path: the directory. Beside it another one is made for files that are about to be replaced.
             tree: the snapshot.
             newer: reads newer snapshots.
+            overlay: what is mounted at the directory. Only the difference from its layer is written.
         """
-        self.path, self._tree, self._newer = path, tree, newer
+        self.path, self._tree, self._newer, self._overlay = path, tree, newer, overlay
         are_recorded = records_reads(path, time.time_ns())
-        written = tree.write(path)
+        written, self._template, index = tree.write(path, overlay.layer if overlay else None)
         self.commits = [tree.commit()]
         """The commit of each snapshot that it has held, the latest at the end."""
-        self._index = IndexChanges(tree.committed)
+        self._index = IndexChanges(tree.committed, index)
         self._reads = Reads(are_recorded)
         self._reads.watch(written)
         self._generated: dict[str, _Stamp] = {}
         """Files that `prepare` has made and that git doesn't ignore."""
         self._replaced: dict[str, Replaced] = {}
         """Files that were replaced while the program worked, until it was seen to read them again."""
+        if overlay is not None:
+            overlay.record_reads()
+            found = self._list().files
+            written = {name: about for name, about in found.items() if name in tree.files}
+            self._note_generated(found, written)
         time.sleep(TICK_SECONDS)  # whatever is changed from now on has another time
         self._stamps = {name: _Stamp(about.st_ino, about.st_ctime_ns) for name, about in written.items()}
 
@@ -188,11 +195,11 @@ class Checkout:
         """Let `write` add files that are no edits, unless the program changes them or adds them to git."""
         before = await asyncio.to_thread(self._list)
         await write()
-        after = (await asyncio.to_thread(self._list)).files
-        self._generated = {
-            path: _Stamp(after[path].st_ino, after[path].st_mtime_ns)
-            for path in after.keys() - before.files.keys()
-        }
+        self._note_generated((await asyncio.to_thread(self._list)).files, before.files)
+
+    def _note_generated(self, files: Mapping[str, os.stat_result], others: Iterable[str]) -> None:
+        for path in files.keys() - others:
+            self._generated[path] = _Stamp(files[path].st_ino, files[path].st_mtime_ns)
 
     def _is_generated(self, path: str, about: os.stat_result) -> bool:
         return (
@@ -232,7 +239,7 @@ class Checkout:
         Args:
             known: its `known_files`.
         """
-        listing = self._list()
+        listing = self._list(known)
         edited = {edit.path: edit.content for edit in self._edits(listing).changes}
         files = {path: listing.files[path] for path in known.keys() & listing.files.keys()}
         for path, about in files.items():
@@ -253,11 +260,19 @@ class Checkout:
         """
         return await asyncio.to_thread(self._mark_conflicts) if self._replaced else {}
 
-    def _list(self) -> Listing:
+    def _list(self, needed: Iterable[str] = ()) -> Listing:
+        """List the files and note their reads. The `needed` ones are listed even if they were shared."""
+        overlay = self._overlay
+        if overlay is not None:
+            with _updating():
+                overlay.copy_up(needed)
         with Directory(self.path) as directory:
             self._index.read(directory)
-            listing = list_files(directory, self._tree.files.keys() - self._index.removed, self._index.added)
-        for path in self._reads.note(listing.files, self.snapshot) & self._replaced.keys():
+            listing = list_files(directory, self._tree.files, self._index, overlay)
+        read = self._reads.note(listing.files, self.snapshot, overlay.opened.take() if overlay else {})
+        if overlay is not None:
+            self._reads.watch_new(listing.files, overlay.layer.files)
+        for path in read & self._replaced.keys() & listing.files.keys():
             # If the program has written to it, too, it may have read no more than its own text.
             if listing.files[path].st_mtime_ns == self._replaced[path].modified_ns:
                 del self._replaced[path]
@@ -299,12 +314,10 @@ class Checkout:
         left_out, conflicts = dict(listing.left_out), dict[str, str]()
         written: dict[str, bytes] = {}
         with Directory(self.path) as directory:
-            touched = {
-                path
-                for path, about in listing.files.items()
-                if self._stamps.get(path) != (about.st_ino, about.st_ctime_ns)
-            }
-            reader = BlobReader(directory, self._tree, listing.files, touched)
+            touched = {path for path, about in listing.files.items() if not self._is_untouched(path, about)}
+            reader = BlobReader(directory, self._tree, listing, touched)
+            if shared := reader.out_of_lfs - listing.files.keys():
+                return self._edits(self._list(shared), room)
             own = [path for path in reader.paths if not self._is_generated(path, listing.files[path])]
             # New files come last: they may be many, and nobody's work.
             for path in sorted(own, key=lambda path: (path not in self._tree.files, path)):
@@ -335,12 +348,15 @@ class Checkout:
                 else:
                     room -= length
                     edits.append(FileChange(path, known, after, content))
-        gone = self._tree.files.keys() - listing.files.keys() - left_out.keys()
+        gone = listing.gone - left_out.keys()
         left_out |= {path: obstacle for path in gone if (obstacle := self._tree.obstacle(path))}
         edits += [
             FileChange(path, self._tree.files[path], None, None) for path in sorted(gone - left_out.keys())
         ]
         return _Edits(tuple(edits), left_out, conflicts, written)
+
+    def _is_untouched(self, path: str, about: os.stat_result) -> bool:
+        return self._stamps.get(path) == (about.st_ino, about.st_ctime_ns)
 
     def _known_length(self, path: str, known: Entry | None) -> int:
         """Bytes that have to be read to see that a file holds what the snapshot does, or did before."""
@@ -375,14 +391,15 @@ class Checkout:
 
     async def _try_to_move(self, number: int, *, with_markers: bool) -> Moved | None:
         """Move once; None if the program was in the way."""
-        listing = await asyncio.to_thread(self._list)
+        labels = await self._newer.labels(self.snapshot, number)
+        newest = await self._newer.read(number)
+        listing = await asyncio.to_thread(self._list, {*labels, *newest.files.since(self._tree.files)})
         made = await asyncio.to_thread(self._edits, listing)
         edits = {edit.path: edit for edit in made.changes}
-        labels = await self._newer.labels(self.snapshot, number)
         best, conflicts = Move(self._tree), dict[str, str]()
         low, high, target = self.snapshot + 1, number, number
         while low <= high:
-            tree = await self._newer.read(target)
+            tree = newest if target == number else await self._newer.read(target)
             move = await asyncio.to_thread(plan_move, self._tree, tree, edits, labels)
             # What can't be proposed is still the program's work.
             unmerged = {**made.left_out, **made.conflicts}
@@ -411,22 +428,20 @@ class Checkout:
         try:
             present = {path: entry for path, entry in move.files.items() if entry is not None}
             files = move.files | move.tree.conversions.on_disk(present, move.tree.contents)
-            with Directory(self.path) as directory, Directory(staging) as new:
+            with _updating(), Directory(self.path) as directory, Directory(staging) as new:
                 written = replace_files(
                     directory, new, files, listing.files, move.tree.contents, now, clear=clear
                 )
                 if written is not None:
                     self._note_replaced(move, written, made)
                     self._note(move, written, listing, directory, made)
-        except OSError as error:
-            raise AgentError(f"its checkout can't be brought up to date: {error.strerror}") from error
         finally:
             shutil.rmtree(staging)
         return written is not None
 
     def _note_replaced(self, move: Move, written: Mapping[str, os.stat_result], made: _Edits) -> None:
         """Keep what the program knows of files that it has not read since."""
-        for path in written.keys() & self._tree.files.keys():
+        for path in (path for path in written if path in self._tree.files):
             entry, known = move.files[path], self._known(path, made)
             merged = None
             if entry is not None and entry != move.tree.files.get(path):
@@ -447,7 +462,7 @@ class Checkout:
         tree, before = move.tree, self._commit
         for path in move.files:
             self._stamps.pop(path, None)
-        known = {path: listing.files[path] for path in self._stamps.keys() & listing.files.keys()}
+        known = {path: about for path, about in listing.files.items() if self._is_untouched(path, about)}
         known |= {path: about for path, about in written.items() if move.files[path] == tree.files.get(path)}
         self._reads.watch({path: about for path, about in written.items() if path in tree.files})
         for path, submodule in tree.submodules.items():
@@ -463,15 +478,17 @@ class Checkout:
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
             committed = with_edits(tree, self._committed(move, made))
             commit = committed.commit(self._commit, subject=MOVED_COMMITS)
-        indexed = {
-            path: entry for path, entry in committed.committed.items() if path not in self._index.removed
+        indexed = committed.committed.changed(dict.fromkeys(self._index.removed))
+        rewritten = {
+            path: known.get(path) if indexed.get(path) == tree.files.get(path) else None
+            for path, about in {**listing.files, **written}.items()
+            if about.st_mtime_ns != self._template.modified_ns
         }
-        known = {path: about for path, about in known.items() if indexed.get(path) == tree.files.get(path)}
-        index = index_of(indexed, known)
+        index = self._template.patched(indexed, rewritten)
         if tip and move_repository(
             directory, f".git/{tree.history.branch}", (before, self._commit), branch, commit, index
         ):
-            self._index.rewritten(indexed)
+            self._index.rewritten(indexed, index)
 
     def _committed(self, move: Move, made: _Edits) -> Iterator[FileChange]:
         """The edits that a program has added to its own commits, as they are after a move."""
@@ -493,6 +510,15 @@ class Checkout:
                 directory.remove(edit.path)
             for path, entry in files.items():
                 directory.write(path, tree.contents.read(entry.blob), mode=entry.mode)
+
+
+@contextmanager
+def _updating() -> Iterator[None]:
+    """Report a failed write to a checkout as the agent's error: it has filled its disk, for example."""
+    try:
+        yield
+    except OSError as error:
+        raise AgentError(f"its checkout can't be brought up to date: {error.strerror}") from error
 
 
 def mode_of(about: os.stat_result) -> Mode:

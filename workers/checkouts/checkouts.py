@@ -9,6 +9,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed, StoredResult
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.draft_rebase import Rebased, rebase_draft
+from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, has_conflict, with_edits
 from codeconvoy.workers.git.file_reader import FileReader
@@ -20,7 +21,7 @@ _AT_ONCE = 2
 
 
 class Checkouts:
-    """Opens checkouts. They share git objects, never files."""
+    """Opens checkouts. None of them sees what is written to another."""
 
     def __init__(self, files: FileReader) -> None:
         self._files = files
@@ -32,7 +33,9 @@ class Checkouts:
         """The reader of the workspaces."""
         return self._files
 
-    async def open(self, workspace: str, path: Path, number: int | None = None) -> Checkout:
+    async def open(
+        self, workspace: str, path: Path, number: int | None = None, overlay: Overlay | None = None
+    ) -> Checkout:
         """Write a snapshot of a workspace to an empty directory.
 
         Args:
@@ -40,6 +43,7 @@ class Checkouts:
             path: the directory.
             number: the last change that the snapshot holds, which the projection has reached; None: the
                 newest one.
+            overlay: what `mount_snapshot` has mounted at the directory.
 
         Raises:
             AgentError: the workspace is not open.
@@ -48,9 +52,11 @@ class Checkouts:
         """
         if number is None:
             number = (await self._files.workspaces.snapshot(workspace, ())).number
-        return await self._write(workspace, path, await self.snapshots.read(workspace, number))
+        return await self._write(workspace, path, await self.snapshots.read(workspace, number), overlay)
 
-    async def reopen(self, path: Path, left: StoredResult, number: int) -> tuple[Checkout, Mapping[str, str]]:
+    async def reopen(
+        self, path: Path, left: StoredResult, number: int, overlay: Overlay | None = None
+    ) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
 
         Its edits are on top, unless they have landed. The checkout begins with the files as the program knows
@@ -60,6 +66,7 @@ class Checkouts:
             path: the directory.
             left: the draft of the last time that the program has worked on its task.
             number: the last change that the snapshot holds, unless the program has seen a later one.
+            overlay: as for `open`.
 
         Returns:
             The checkout, and its files that hold conflict markers, with the reason.
@@ -70,14 +77,14 @@ class Checkouts:
         record = left.proposal
         workspace, draft = record.workspace, record.payload
         if not isinstance(draft, Proposed):
-            return await self.open(workspace, path, number), {}
+            return await self.open(workspace, path, number, overlay), {}
         number = max(number, draft.snapshot)
         has_landed = _has_landed(
             record, await self._files.workspaces.changes(workspace, draft.snapshot, number)
         )
         tree = await self.snapshots.read(workspace, draft.snapshot)
         edits = [file_change(edit, tree) for edit in draft.edits]
-        checkout = await self._write(workspace, path, with_edits(tree, edits if has_landed else ()))
+        checkout = await self._write(workspace, path, with_edits(tree, edits if has_landed else ()), overlay)
         if not has_landed:
             await asyncio.to_thread(checkout.recall_edits, edits)
         if left.session is not None:
@@ -109,10 +116,12 @@ class Checkouts:
             old, edits = with_edits(old, edits), []  # people may have changed or dropped that work since
         return await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
 
-    async def _write(self, workspace: str, path: Path, tree: SnapshotTree) -> Checkout:
+    async def _write(
+        self, workspace: str, path: Path, tree: SnapshotTree, overlay: Overlay | None
+    ) -> Checkout:
         newer = _Newer(self._files.workspaces, self.snapshots, workspace)
         async with self._writing:
-            return await asyncio.to_thread(Checkout, path, tree, newer)
+            return await asyncio.to_thread(Checkout, path, tree, newer, overlay)
 
 
 @dataclass(frozen=True, slots=True)

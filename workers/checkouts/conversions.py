@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.workers.checkouts.file_table import BaseFiles, FileTable
 from codeconvoy.workers.checkouts.lfs import LfsContents
 from codeconvoy.workers.git.attributes import FILE_NAME, Attributes, is_binary
 from codeconvoy.workers.git.trees import Files, is_utf8
@@ -36,6 +37,7 @@ class Conversions:
     lfs: LfsContents
     rules: Mapping[str, bytes] = field(default_factory=dict)
     _known: dict[str, Conversion] = field(default_factory=dict)
+    _of_bases: dict[BaseFiles, Collection[str]] = field(default_factory=dict)
 
     def under(self, rules: Mapping[str, bytes], submodules: Iterable[str]) -> "Conversions":
         """Return the conversions under other `.gitattributes` files, which are given by path."""
@@ -49,6 +51,10 @@ class Conversions:
         """Return the conversions of those paths that have one."""
         if not self.rules:
             return {}
+        if isinstance(paths, FileTable):
+            if paths.base not in self._of_bases:
+                self._of_bases[paths.base] = self.find(paths.base.files)
+            paths = [path for path in (*self._of_bases[paths.base], *paths.changes) if path in paths]
         if new := [path for path in paths if path not in self._known and is_utf8(path)]:
             with Attributes(self.rules) as found:
                 self._known.update(

@@ -3,11 +3,15 @@
 import os
 import re
 import tempfile
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack
+from functools import cached_property
 from pathlib import Path
 
 import pygit2
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.workers.checkouts.file_table import FileTable
+from codeconvoy.workers.sandbox.places import place_for
 
 MAX_RULES_BYTES = 1024**2
 """Bytes that are read of a `.gitignore` or `.gitattributes`."""
@@ -37,15 +41,20 @@ _LITERAL_NEGATION = re.compile(rb"(?m)^(![^*?\[\n]*?)(?<!\\)([\w.\x80-\xff])")
 """Up to the first character that may as well be in brackets."""
 
 
-def generated_rules(tracked: Iterable[str]) -> str:
+def generated_rules(tracked: FileTable) -> str:
     """Rules for what tools and agents leave behind: not every repository ignores it.
 
     Args:
         tracked: files of the repository. New files beside them are ignored only if its own rules say so.
     """
-    kept = {path[: found.end()] for path in tracked for found in _OF_PEOPLE.finditer(path)}
+    paths = tracked.select(_looks_generated)
+    kept = {path[: found.end()] for path in paths for found in _OF_PEOPLE.finditer(path)}
     literal = (_SPECIAL.sub(r"\\\1", folder) for folder in sorted(kept))
     return _GENERATED + "".join(f"!/{folder}/\n" for folder in literal)
+
+
+def _looks_generated(path: str, entry: Entry) -> bool:
+    return path.startswith("venv/") or "node_modules/" in path
 
 
 def _with_wildcards(rules: bytes) -> bytes:
@@ -59,39 +68,45 @@ def _as_text(path: str) -> str:
 
 
 class IgnoreRules:
-    """libgit2's rules, on a tree that holds nothing but the `.gitignore` files. Made by `ignore_rules()`."""
+    """Applies `generated_rules` and `.gitignore` files, and no rule of this machine. Close it after use."""
 
-    def __init__(self, tree: Path) -> None:
-        self._tree, self._repository = tree, pygit2.Repository(tree)
+    def __init__(self, tracked: FileTable) -> None:
+        self._tracked, self._cleanup = tracked, ExitStack()
+        self._unwritten: dict[str, bytes] = {}
         self._folders = {"": False}
         """Whether each directory is ignored that was asked about."""
 
     def add(self, folder: str, rules: bytes) -> None:
         """Add the content of a directory's `.gitignore`."""
-        folder = _as_text(folder)
-        (self._tree / folder).mkdir(parents=True, exist_ok=True)
-        (self._tree / folder / ".gitignore").write_bytes(_with_wildcards(rules))
+        self._unwritten[_as_text(folder)] = rules
 
     def is_ignored(self, path: str, *, is_folder: bool = False) -> bool:
         """Whether git would ignore a file or directory. In an ignored directory nothing can be exempt."""
         parent = path.rpartition("/")[0]
         if parent not in self._folders:
             self._folders[parent] = self.is_ignored(parent, is_folder=True)
-        path = _as_text(path)
+        path, tree = _as_text(path), self._repository.workdir
+        if rules := self._unwritten.pop(_as_text(parent), None):
+            Path(tree, _as_text(parent), ".gitignore").write_bytes(_with_wildcards(rules))
         if is_folder:  # libgit2 looks whether it is one
-            (self._tree / path).mkdir(parents=True, exist_ok=True)
+            Path(tree, path).mkdir(exist_ok=True)
         return self._folders[parent] or self._repository.path_is_ignored(path)
 
+    def close(self) -> None:
+        """Remove the temporary files."""
+        self._cleanup.close()
 
-@contextmanager
-def ignore_rules(tracked: Iterable[str]) -> Iterator[IgnoreRules]:
-    """Begin with `generated_rules`, and with none of this machine or the user."""
-    with tempfile.TemporaryDirectory(prefix="convoy-ignored-") as name:
+    @cached_property
+    def _repository(self) -> pygit2.Repository:
+        """A repository with nothing but the rules. A listing without new files needs none."""
+        name = self._cleanup.enter_context(
+            tempfile.TemporaryDirectory(prefix="convoy-ignored-", dir=place_for(MAX_RULES_BYTES))
+        )
         repository = Path(name, ".git")
         for part in ("objects", "refs", "info"):
             (repository / part).mkdir(parents=True)
         (repository / "HEAD").write_text("ref: refs/heads/main\n")
         (repository / "config").write_text(f"[core]\n\texcludesFile = {os.devnull}\n")
-        generated = os.fsencode(generated_rules(tracked))
+        generated = os.fsencode(generated_rules(self._tracked))
         (repository / "info" / "exclude").write_bytes(_with_wildcards(generated))
-        yield IgnoreRules(Path(name))
+        return pygit2.Repository(name)

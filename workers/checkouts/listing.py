@@ -7,13 +7,16 @@ git would add only a link to a commit that nobody else has.
 import contextlib
 import os
 import stat
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.paths import MAX_PATH_BYTES
-from codeconvoy.workers.checkouts.git_directory import read_index
-from codeconvoy.workers.checkouts.ignored import MAX_RULES_BYTES, IgnoreRules, ignore_rules
+from codeconvoy.workers.checkouts.file_table import FileTable
+from codeconvoy.workers.checkouts.git_index import IndexChanges, read_index
+from codeconvoy.workers.checkouts.ignored import MAX_RULES_BYTES, IgnoreRules
+from codeconvoy.workers.checkouts.names import parents_of
+from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.sandbox.directory import Directory, read_at
 
 MAX_FILES = 500_000
@@ -26,8 +29,9 @@ class Listing:
     """The files and symlinks of a checkout."""
 
     files: dict[str, os.stat_result] = field(default_factory=dict)
-    ignored: list[str] = field(default_factory=list)
-    """Files and directories that git would ignore, without what is in these directories."""
+    """In an overlay, without the shared files: they are as the snapshot has them."""
+    gone: set[str] = field(default_factory=set)
+    """Files of the snapshot that are neither listed nor shared."""
     left_out: dict[str, str] = field(default_factory=dict)
     """What can't be a file of the repository, with the reason."""
     work_trees: list[str] = field(default_factory=list)
@@ -44,50 +48,54 @@ class Listing:
         )
 
 
-def list_files(directory: Directory, tracked: Collection[str], added: Collection[str] = ()) -> Listing:
+def list_files(
+    directory: Directory, files: FileTable, index: IndexChanges, overlay: Overlay | None
+) -> Listing:
     """List all tracked files that are there, and the others that git wouldn't ignore.
 
     Args:
         directory: the checkout.
-        tracked: files of its snapshot.
-        added: others that count even if git would ignore them.
+        files: those of its snapshot.
+        index: the files that the program has begun or ceased to track.
+        overlay: if the checkout is one, only folders with changes are visited.
 
     Raises:
         AgentError: there are too many files.
     """
-    folders = {folder for path in tracked for folder in _parents(path)}
-    with ignore_rules(tracked) as rules:
-        walk = _Walk(directory, frozenset(tracked), frozenset(folders), rules)
-        walk.want(added)
+    tracked = files.changed(dict.fromkeys(index.removed))
+    with contextlib.closing(IgnoreRules(tracked)) as rules:
+        walk = _Walk(directory, tracked, rules, overlay)
+        walk.want(index.added)
         waiting = [""]
         while waiting:
             waiting += walk.visit(waiting.pop())
-        return walk.found
-
-
-def _parents(path: str) -> list[str]:
-    parts = path.split("/")[:-1]
-    return ["/".join(parts[:end]) for end in range(1, len(parts) + 1)]
+    found = walk.found
+    expected: Iterable[str] = files
+    if overlay is not None:
+        expected = (*overlay.layer.files_outside(walk.shared), *files.since(overlay.layer.files))
+    found.gone.update(path for path in expected if path not in found.files and path in files)
+    return found
 
 
 class _Walk:
     """What was found until now."""
 
     def __init__(
-        self,
-        directory: Directory,
-        tracked: frozenset[str],
-        folders: frozenset[str],
-        rules: IgnoreRules,
+        self, directory: Directory, tracked: FileTable, rules: IgnoreRules, overlay: Overlay | None
     ) -> None:
-        self._directory, self._tracked, self._folders = directory, tracked, folders
+        self._directory, self._tracked, self._overlay = directory, tracked, overlay
         self._wanted, self._rules = set[str](), rules
+        differing = tracked.since(overlay.layer.files) if overlay else {}
+        self._differing = set(differing).union(*map(parents_of, differing))
+        """Paths for which the layer does not hold what is tracked."""
         self.found = Listing()
+        self.shared = set[str]()
+        """Files and folders that were skipped, because nobody has touched them."""
         self._seen = 0
 
     def want(self, paths: Collection[str]) -> None:
         """List these files even if git would ignore them."""
-        self._wanted.update(paths, *map(_parents, paths))
+        self._wanted.update(paths, *map(parents_of, paths))
 
     def visit(self, folder: str) -> list[str]:
         """List the files of a directory. Returns the directories in it that are to be visited."""
@@ -95,15 +103,19 @@ class _Walk:
         try:
             with self._directory.folder(folder) as descriptor, os.scandir(descriptor) as entries:
                 names = {entry.name: entry for entry in entries}
-                if folder and folder not in self._folders and _GIT in names:
-                    self._note_repository(folder)
-                if _is_environment(folder, names) and folder not in self._folders:
-                    self.found.ignored.append(folder)
-                    return []
+                own = self._overlay.own_names(folder) if self._overlay else names
+                if folder and not self._tracked.has_folder(folder):
+                    if _GIT in names:
+                        self._note_repository(folder)
+                    if _is_environment(folder, names):
+                        return []
                 if _is_file(names.get(_RULES)) and (rules := read_at(descriptor, _RULES, MAX_RULES_BYTES)):
                     self._rules.add(folder, rules)
                 for name in names.keys() - {_GIT}:
                     path = f"{folder}/{name}" if folder else name
+                    if name not in own and self._is_shared(path):
+                        self.shared.add(path)
+                        continue
                     # If one file has just gone, the others must not look deleted.
                     with contextlib.suppress(FileNotFoundError):
                         if self._classify(path, names[name].stat(follow_symlinks=False)):
@@ -111,6 +123,9 @@ class _Walk:
         except (FileNotFoundError, NotADirectoryError):  # a running program has just removed it
             return below
         return below
+
+    def _is_shared(self, path: str) -> bool:
+        return path not in self._differing and (path in self._tracked or self._tracked.has_folder(path))
 
     def _note_repository(self, folder: str) -> None:
         """Note a linked work tree, or the files that a nested repository tracks."""
@@ -127,12 +142,11 @@ class _Walk:
         if self._seen > MAX_FILES:
             raise AgentError(f"there are more than {MAX_FILES} files in its checkout")
         is_folder = stat.S_ISDIR(about.st_mode)
-        if path not in (self._folders if is_folder else self._tracked):
+        if not (self._tracked.has_folder(path) if is_folder else path in self._tracked):
             if len(os.fsencode(path)) > MAX_PATH_BYTES:
                 self.found.left_out[path[:MAX_PATH_BYTES]] = f"its path is over {MAX_PATH_BYTES} bytes"
                 return False
             if path not in self._wanted and self._rules.is_ignored(path, is_folder=is_folder):
-                self.found.ignored.append(path)
                 return False
         if is_folder:
             return True

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.trees import Files
 from codeconvoy.workers.sandbox.access_times import TICK_SECONDS, records_reads, unread_times
@@ -45,7 +46,6 @@ class Observation:
     def __init__(self, checkout: Path, tree: SnapshotTree) -> None:
         """Note the state of a fresh checkout of this snapshot."""
         self._checkout, self._tree = checkout, tree
-        self._folders = {str(folder) for path in tree.files for folder in Path(path).parents}
         self._are_recorded = records_reads(checkout, time.time_ns())
         os.utime(checkout / _HEAD, ns=unread_times(time.time_ns()))
         self._before = self._scan()
@@ -81,7 +81,7 @@ class Observation:
             folder = waiting.pop()
             for name in set(os.listdir(self._checkout / folder)) - {".git"}:
                 about = os.lstat(f"{self._checkout}/{folder}{name}")
-                if stat.S_ISDIR(about.st_mode) and folder + name in self._folders:
+                if stat.S_ISDIR(about.st_mode) and self._tree.files.has_folder(folder + name):
                     waiting.append(f"{folder}{name}/")
                 else:
                     found[folder + name] = about
@@ -96,10 +96,12 @@ def digest(*values: object) -> str:
 
 
 def _layout(tree: SnapshotTree) -> str:
-    names = {path: (entry.mode, tree.contents.length(entry.blob) > 0) for path, entry in tree.files.items()}
-    # These decide which bytes the same blobs become on disk.
-    attributes = {path: entry.blob for path, entry in tree.files.items() if path.endswith(".gitattributes")}
-    return digest(names, attributes, sorted(tree.missing))
+    def hash_of(path: str, entry: Entry) -> int:
+        # Attributes decide which bytes the same blobs become on disk.
+        content = entry.blob if path.endswith(".gitattributes") else tree.length(entry) > 0
+        return int.from_bytes(sha256(os.fsencode(f"{entry.mode.name} {content} {path}")).digest())
+
+    return digest(tree.files.total("layout", hash_of), sorted(tree.missing))
 
 
 def _history(tree: SnapshotTree) -> str:

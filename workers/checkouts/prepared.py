@@ -11,6 +11,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.checkouts.download_caches import keep_only_caches
+from codeconvoy.workers.checkouts.file_table import FileTable
 from codeconvoy.workers.checkouts.prepare_inputs import Inputs
 from codeconvoy.workers.sandbox.directory import Directory, give
 from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT, HOME
@@ -62,14 +63,26 @@ class Prepared:
         await self._add(sandbox, (HOME,))
         await sandbox.in_thread(keep_only_caches, sandbox.home)
 
-    async def _add(self, sandbox: Sandbox, parts: tuple[str, ...]) -> None:
-        layers = [path for part in parts if (path := self.directory / LAYER / part).exists()]
-        copies = [path for part in parts if (path := self.directory / COPIES / part).exists()]
-        owner = sandbox.checkout.stat()
+    def layers_beneath(self, sandbox: Sandbox, *tracked: FileTable) -> list[Path]:
+        """Return the layers that can be mounted beneath tracked files. `install` copies the others."""
+        names = [path.name for path in (self.directory / LAYER / CHECKOUT / CHECKOUT).glob("*")]
+        collides = any(name in files or files.has_folder(name) for name in names for files in tracked)
+        return self._mountable(sandbox, (HOME,) if collides else (HOME, CHECKOUT))
+
+    def _layers(self, parts: tuple[str, ...]) -> list[Path]:
         # Each layer is a root of its own, so that the home can be shared without the checkout.
-        is_writable = all((layer / layer.name).stat().st_uid == owner.st_uid for layer in layers)
-        if layers and not (is_writable and await sandbox.add_layers(layers)):
-            copies += [layer / layer.name for layer in layers]
+        return [path for part in parts if (path := self.directory / LAYER / part).exists()]
+
+    def _mountable(self, sandbox: Sandbox, parts: tuple[str, ...]) -> list[Path]:
+        user = sandbox.checkout.stat().st_uid
+        return [layer for layer in self._layers(parts) if (layer / layer.name).stat().st_uid == user]
+
+    async def _add(self, sandbox: Sandbox, parts: tuple[str, ...]) -> None:
+        if layers := self._mountable(sandbox, parts):
+            await sandbox.add_layers(layers)
+        copies = [path for part in parts if (path := self.directory / COPIES / part).exists()]
+        copies += [layer / layer.name for layer in self._layers(parts) if layer not in sandbox.layers]
+        owner = sandbox.checkout.stat()
         try:
             for source in copies:
                 await sandbox.in_thread(copy_new, source, sandbox.root / source.name, owner)

@@ -2,7 +2,9 @@
 
 import contextlib
 import ctypes
+import errno
 import os
+import shutil
 from collections.abc import Mapping
 from enum import IntEnum
 from typing import NamedTuple
@@ -72,7 +74,7 @@ def replace_files(
                 continue
             if clear and how is _How.CREATE and (obstacle := directory.obstacle(path)) is not None:
                 taken = _Step(obstacle, f"{staged[path]}.old", _How.TAKE)
-                if _move(directory, staging, taken):
+                if _clear(directory, staging, taken):
                     done.append(taken)
             step = _Step(path, staged[path], how)
             if not _move(directory, staging, step):
@@ -88,6 +90,19 @@ def replace_files(
         _undo(directory, staging, done)
         raise
     return {path: written[name] for path, name in staged.items() if name in written}
+
+
+def _clear(directory: Directory, staging: Directory, step: _Step) -> bool:
+    """Take an obstacle away. Returns whether that can be undone."""
+    try:
+        return _move(directory, staging, step)
+    except OSError as error:
+        if error.errno != errno.EXDEV:  # overlayfs can't move a folder of a lower layer
+            raise
+    parent, _, name = step.path.rpartition("/")
+    with directory.folder(parent) as folder:
+        shutil.rmtree(name, dir_fd=folder)
+    return False
 
 
 def _move(directory: Directory, staging: Directory, step: _Step) -> bool:

@@ -11,6 +11,8 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.paths import is_normal
+from codeconvoy.workers.checkouts.file_table import FileTable, is_submodule
+from codeconvoy.workers.checkouts.layers import Layers
 from codeconvoy.workers.checkouts.lfs import LfsContents, Pointer
 from codeconvoy.workers.checkouts.names import can_write
 from codeconvoy.workers.checkouts.shared_objects import History, SharedObjects
@@ -20,10 +22,13 @@ from codeconvoy.workers.git.history import find_history, keep_history
 from codeconvoy.workers.git.incoming import Differences, contains, incoming
 from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trees import Files, changed_files, files_of
+from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
 
 MAX_TREE_BYTES = 2 * 1024**3
 MAX_TREE_FILES = 200_000
+_LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()
+"""By cache and base commit, for all roles and workspaces of this process."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,11 +78,15 @@ class WorkspaceRepositories:
         self.directory.mkdir()
         self.directory.chmod(0o755)
         self.store = self._new_store(source)
-        self.size = _measure(self.store.repo, self.store.files, MAX_TREE_BYTES)
-        """Bytes of the files of the base commit."""
+        self._lengths, self.size = _measure(self.store.repo, self.store.files, MAX_TREE_BYTES)
+        self.layers = _LAYERS.setdefault((parent, source.commit), Layers(parent))
         self.lfs = LfsContents()
         self._branch = _branch_of(source.repo, ref)
         self._submodules: dict[tuple[str, str], Submodule] = {}
+
+    def new_contents(self) -> ContentFile:
+        """Return contents that begin with those of the base commit."""
+        return ContentFile(self.size, self._lengths, self.store.read)
 
     def take_in(self, heads: tuple[str, ...], commits: Iterable[str]) -> tuple[tuple[str, ...], Differences]:
         """Add commits of people to the store, unless they are lost.
@@ -100,7 +109,7 @@ class WorkspaceRepositories:
         """Return the history up to these commits, with the tags that the repository has now."""
         return History(self.store, heads, self.store.copy_tags(self.source.repo), self._branch)
 
-    def submodules(self, files: Files) -> Submodules:
+    def submodules(self, files: FileTable) -> Submodules:
         """Return the submodules of a snapshot.
 
         Raises:
@@ -110,8 +119,8 @@ class WorkspaceRepositories:
         waiting = [("", files, Submodule(self.source, History(self.store, (), {}), ".git", self.size))]
         while waiting:
             folder, inside, parent = waiting.pop()
-            for name, entry in inside.items():
-                if entry.mode is not Mode.SUBMODULE or not can_write(name):
+            for name, entry in inside.select(is_submodule).items():
+                if not can_write(name):
                     continue
                 path = folder + name
                 try:
@@ -158,7 +167,7 @@ class WorkspaceRepositories:
         if not can_write(declared.name):
             declared = replace(declared, name=path)
         source = open_submodule(parent.source, declared, files[path].blob, self._hosts, self._cache)
-        size = _measure(source.repo, files_of(source.repo, source.commit), room)
+        _, size = _measure(source.repo, files_of(source.repo, source.commit), room)
         store = self._new_store(source)
         history = History(store, (source.commit,), store.copy_tags(source.repo))
         return Submodule(source, history, f"{parent.git_directory}/modules/{declared.name}", size)
@@ -168,17 +177,18 @@ class WorkspaceRepositories:
         return SharedObjects(Path(mkdtemp(".git", "", self.directory)), kept, source.commit)
 
 
-def _measure(repo: pygit2.Repository, files: Files, room: int) -> int:
-    """Return the bytes of all files.
+def _measure(repo: pygit2.Repository, files: Files, room: int) -> tuple[dict[str, int], int]:
+    """Return the length of each blob, and the bytes of all files.
 
     Raises:
         BadInput: they are too many or take more than `room`, or one is missing.
     """
-    size = 0
+    lengths, size = dict[str, int](), 0
     if len(files) <= MAX_TREE_FILES:
-        blobs = (entry.blob for entry in files.values() if entry.mode is not Mode.SUBMODULE)
+        blobs = [entry.blob for entry in files.values() if entry.mode is not Mode.SUBMODULE]
         try:
-            size = sum(repo.odb.read_header(blob)[1] for blob in blobs)
+            lengths = {blob: repo.odb.read_header(blob)[1] for blob in blobs}
+            size = sum(lengths[blob] for blob in blobs)
         except KeyError as error:
             reason = "this clone lacks some of its files: it is a partial one"
             remedy = "Check out all of them (git sparse-checkout disable), or give a full clone"
@@ -186,7 +196,7 @@ def _measure(repo: pygit2.Repository, files: Files, room: int) -> int:
     if len(files) > MAX_TREE_FILES or size > room:
         limit = f"{MAX_TREE_FILES} files or {MAX_TREE_BYTES} bytes"
         raise BadInput("repository", f"a checkout would be over {limit}", "Work on a part of it")
-    return size
+    return lengths, size
 
 
 def _branch_of(repo: pygit2.Repository, ref: str) -> str:

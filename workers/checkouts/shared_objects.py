@@ -2,6 +2,7 @@
 
 import os
 import threading
+import weakref
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -11,9 +12,13 @@ import pygit2
 from pygit2.enums import FileMode, ObjectType, RepositoryOpenFlag
 
 from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.workers.checkouts.file_table import BaseFiles, FileTable
 from codeconvoy.workers.git.history import cut_history, init_bare, link_packs, shallow_commits
-from codeconvoy.workers.git.trees import GIT_MODES, Files, files_of
+from codeconvoy.workers.git.trees import GIT_MODES, files_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
+
+_BASES = weakref.WeakValueDictionary[str, BaseFiles]()
+"""By commit, for all roles and workspaces of this process."""
 
 
 class SharedObjects:
@@ -29,9 +34,10 @@ class SharedObjects:
         for folder in (directory, *directory.rglob("*/")):
             folder.chmod(0o755)  # whatever the umask: a sandbox may run as another user
         self.add(kept)
-        self.files: Files = files_of(self.repo, commit)
+        base = _BASES.get(commit) or _BASES.setdefault(commit, BaseFiles(files_of(self.repo, commit)))
+        self.files = FileTable(base)
         """The files of that first commit."""
-        self._last: tuple[Files, pygit2.Oid] = self.files, self.repo[commit].peel(pygit2.Tree).id
+        self._last = self.files, self.repo[commit].peel(pygit2.Tree).id
         """The tree that was written last. The next one is written as a difference from it."""
 
     def add(self, kept: Path) -> None:
@@ -41,6 +47,10 @@ class SharedObjects:
         cut_history(self.directory, [commit for commit in shallow_commits(kept) if commit in objects])
         # libgit2 reads the shallow commits when it opens a repository.
         self.repo = pygit2.Repository(str(self.directory), RepositoryOpenFlag.BARE)
+
+    def read(self, blob: str) -> bytes:
+        """Return the content of a blob."""
+        return self.repo[blob].read_raw()
 
     def copy_tags(self, source: pygit2.Repository) -> Mapping[str, str]:
         """Copy the tags of the commits in this store. Returns their ids, by the full names of their refs."""
@@ -65,12 +75,11 @@ class SharedObjects:
                 tags[ref.name] = str(first)
         return tags
 
-    def commit(self, files: Files, contents: ContentFile, parents: Sequence[str], subject: str) -> str:
+    def commit(self, files: FileTable, contents: ContentFile, parents: Sequence[str], subject: str) -> str:
         """Return a commit that holds these files: a parent, if one does. Equal arguments give equal ids."""
         with self._lock:
             before, tree = self._last
-            changed: dict[str, Entry | None] = dict.fromkeys(before.keys() - files.keys())
-            changed |= {path: entry for path, entry in files.items() if before.get(path) != entry}
+            changed = files.since(before)
             for entry in changed.values():
                 if entry is not None and entry.mode is not Mode.SUBMODULE and entry.blob not in self.repo:
                     self._write(ObjectType.BLOB, contents.read(entry.blob))

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
+from typing import NamedTuple
 
 import pygit2
 
@@ -20,11 +21,15 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.conversions import LFS, Conversions
-from codeconvoy.workers.checkouts.git_directory import index_of, make_repository, make_submodule
+from codeconvoy.workers.checkouts.file_table import Changes, FileTable, present
+from codeconvoy.workers.checkouts.git_directory import make_repository, make_submodule
+from codeconvoy.workers.checkouts.git_index import GitIndex
+from codeconvoy.workers.checkouts.layers import Layer
 from codeconvoy.workers.checkouts.lfs import MAX_POINTER_BYTES, Pointer
 from codeconvoy.workers.checkouts.names import can_link, can_write, collide
 from codeconvoy.workers.checkouts.repositories import Submodule, WorkspaceRepositories
 from codeconvoy.workers.checkouts.shared_objects import History
+from codeconvoy.workers.git.attributes import FILE_NAME
 from codeconvoy.workers.git.contents import changed_since, open_with, read_blob
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.pruned import open_base
@@ -44,13 +49,23 @@ _SPARE = 64 * 1024**2
 logger = logging.getLogger(__name__)
 
 
+class WrittenTree(NamedTuple):
+    """The result of writing a snapshot."""
+
+    files: dict[str, os.stat_result]
+    """The status of each written file."""
+    template: GitIndex
+    """The index from which those of later snapshots are patched."""
+    index_file: bytes
+
+
 @dataclass(frozen=True)
 class SnapshotTree:
     """A snapshot as `git clone --recurse-submodules` would check it out."""
 
     number: int
     """The last change that it holds."""
-    files: Files
+    files: FileTable
     """All files of a checkout, including those of its submodules."""
     contents: ContentFile
     """The blobs of these files."""
@@ -74,25 +89,41 @@ class SnapshotTree:
         """The path of the user's clone; empty for a bare or remote repository."""
         return (self.repositories.source.repo.workdir or "").rstrip("/")
 
+    @property
+    def attribute_files(self) -> list[str]:
+        """The paths of the `.gitattributes` files."""
+        return attribute_files(self.files.select(_may_hold_attributes))
+
     @cached_property
     def conversions(self) -> Conversions:
         """The conversions that the snapshot's `.gitattributes` ask for."""
-        rules = {path: self.contents.read(self.files[path].blob) for path in attribute_files(self.files)}
+        rules = {path: self.contents.read(self.files[path].blob) for path in self.attribute_files}
         return self.inherited.under(rules, self.submodules)
 
     @cached_property
-    def committed(self) -> Files:
+    def committed(self) -> FileTable:
         """The entries of the snapshot's commit, in which each submodule is one entry."""
         if not self.left_out:
             return self.files
         inner = tuple(f"{path}/" for path in self.submodules)
-        entries = {**self.left_out, **self.files}
-        return {path: entry for path, entry in entries.items() if not path.startswith(inner)}
+        entries = self.files.changed(self.left_out)
+        # A submodule that has replaced a folder may hold files that equal the base's.
+        paths = entries if any(map(entries.base.folders.get, self.submodules)) else entries.changes
+        return entries.changed({path: None for path in paths if path.startswith(inner)})
+
+    @cached_property
+    def on_disk(self) -> FileTable:
+        """The files with the contents that they have in a checkout, after their conversions."""
+        return self.files.changed(self.conversions.on_disk(self.files, self.contents))
 
     @cached_property
     def size(self) -> int:
         """Bytes of memory that all files take, in whole pages."""
-        return sum(in_pages(self.contents.length(entry.blob)) for entry in self._on_disk().values())
+        return self.on_disk.total("size", lambda path, entry: in_pages(self.length(entry)))
+
+    def length(self, entry: Entry) -> int:
+        """Return the bytes of an entry's content; 0 for a submodule."""
+        return 0 if entry.mode is Mode.SUBMODULE else self.contents.length(entry.blob)
 
     def commit(self, *parents: str, subject: str = "Snapshot") -> str:
         """Return the id of a commit with these files, by default on top of the commits of people."""
@@ -108,28 +139,38 @@ class SnapshotTree:
                 return f"it would replace {other!a}, which can't be checked out"
         return "" if is_normal(path) else "its name is reserved by git, or is not portable"
 
-    def write(self, path: Path) -> dict[str, os.stat_result]:
-        """Write all files and a `.git` to an empty directory. Returns the status of each file."""
+    def write(self, path: Path, layer: Layer | None = None) -> WrittenTree:
+        """Write the files and a `.git` to a directory that is empty, or shows nothing but a layer."""
         with Directory(path) as directory:
-            written = directory.write_all(self._on_disk(), self.contents, time.time_ns())
-            index = index_of(self.committed, written)
+            if layer is None:
+                known = written = directory.write_all(self.on_disk, self.contents, time.time_ns())
+                template = GitIndex(self.committed, written)
+                index = template.content
+            else:
+                changes = self.on_disk.since(layer.files)
+                for name in (name for name in changes if name in layer.files):
+                    directory.remove(name)
+                written = directory.write_all(present(changes), self.contents, time.time_ns())
+                template, index = layer.index, layer.index.patched(self.committed, written)
+                known = {name: os.lstat(path / name) for name in present(self.files.since(self.committed))}
             make_repository(directory, ".git", self.history, self.commit(), self.committed, index)
             for name, entry in self.left_out.items():
                 if entry.mode is Mode.SUBMODULE and can_write(name):
                     directory.make_folder(name)
             for name, submodule in self.submodules.items():
-                make_submodule(directory, name, submodule, written)
-        return written
+                make_submodule(directory, name, submodule, known)
+        return WrittenTree(written, template, index)
+
+    def changed(self, changes: Changes) -> "SnapshotTree":
+        """Return the snapshot with other entries, whose blobs must be among its contents."""
+        return replace(self, files=self.files.changed(changes))
 
     def with_file(self, path: str, content: bytes) -> "SnapshotTree":
         """The same files and one more, or one with another content."""
         blob = blob_id(content)
         self.contents.add(blob, content)
-        files = {name: entry for name, entry in self.files.items() if not collide(name, path)}
-        return replace(self, files={**files, path: Entry(blob=blob)})
-
-    def _on_disk(self) -> Files:
-        return {**self.files, **self.conversions.on_disk(self.files, self.contents)}
+        in_the_way = {name: None for name in self.files if collide(name, path)}
+        return self.changed({**in_the_way, path: Entry(blob=blob)})
 
 
 @dataclass(slots=True)
@@ -197,11 +238,10 @@ class Snapshots:
         taken = [change.commit for change in changes if change.commit]
         heads, unlisted = await asyncio.to_thread(repositories.take_in, heads, taken)
         changed = changed_since({}, changes)
-        entries: dict[str, Entry | None] = dict(older.committed if older else repositories.store.files)
-        entries |= {path: after for path, (_, after) in unlisted.items()}
-        entries |= {path: file.entry for path, file in changed.items()}
-        files = {path: entry for path, entry in entries.items() if entry is not None}
-        await self._load(workspace, known, files, changed.values())
+        files = older.committed if older else repositories.store.files
+        files = files.changed({path: after for path, (_, after) in unlisted.items()})
+        files = files.changed({path: file.entry for path, file in changed.items()})
+        await self._load(workspace, known, present(files.changes), changed.values())
         return await asyncio.to_thread(_tree, known, number, files, heads)
 
     async def _of(self, workspace: str) -> _Known:
@@ -218,7 +258,7 @@ class Snapshots:
                 if found is None:
                     source = open_base(base, cache)
                     found = WorkspaceRepositories(source, base.ref, cache, self._files.submodule_hosts)
-                return _Known(base.commit, found, ContentFile(found.size))
+                return _Known(base.commit, found, found.new_contents())
 
             known = await asyncio.to_thread(begin)
             self._in_use[workspace, base.commit] = known.repositories
@@ -262,9 +302,8 @@ def read_commit(
     """
     source = open_source(repository, ref, cache)
     repositories = WorkspaceRepositories(source, ref, cache, submodule_hosts)
-    known, store = _Known(source.commit, repositories, ContentFile(repositories.size)), repositories.store
-    _copy_blobs(store.repo, store.files, known.contents)
-    return _tree(known, 0, store.files, (source.commit,))
+    known = _Known(source.commit, repositories, repositories.new_contents())
+    return _tree(known, 0, repositories.store.files, (source.commit,))
 
 
 def describe_missing(tree: SnapshotTree) -> str:
@@ -290,20 +329,22 @@ def _copy_blobs(repo: pygit2.Repository, files: Files, contents: ContentFile) ->
     return lacking
 
 
-def _tree(known: _Known, number: int, committed: Files, heads: tuple[str, ...]) -> SnapshotTree:
+def _tree(known: _Known, number: int, committed: FileTable, heads: tuple[str, ...]) -> SnapshotTree:
     """Add history, submodules and LFS content to the entries of a snapshot."""
     repositories, contents = known.repositories, known.contents
-    submodules, entries = repositories.submodules(committed), dict(committed)
+    submodules, entries = repositories.submodules(committed), committed
     for folder, submodule in submodules.found.items():
         store = submodule.history.store
         _copy_blobs(store.repo, store.files, contents)
-        entries |= {f"{folder}/{path}": entry for path, entry in store.files.items()}
-    files = {path: entry for path, entry in entries.items() if _is_file(path, entry, contents)}
+        entries = entries.changed({f"{folder}/{path}": entry for path, entry in store.files.items()})
+    unusual = entries.select(_is_unusual)
+    left_out = {path: entry for path, entry in unusual.items() if not _is_file(path, entry, contents)}
+    files = entries.changed(dict.fromkeys(left_out))
     tree = SnapshotTree(
         number=number,
         files=files,
         contents=contents,
-        left_out={path: entry for path, entry in entries.items() if path not in files},
+        left_out=left_out,
         repositories=repositories,
         history=repositories.history(heads),
         submodules=submodules.found,
@@ -320,6 +361,14 @@ def _tree(known: _Known, number: int, committed: Files, heads: tuple[str, ...]) 
     return replace(tree, inherited=tree.conversions, missing=missing)
 
 
+def _may_hold_attributes(path: str, entry: Entry) -> bool:
+    return path.endswith(FILE_NAME)
+
+
+def _is_unusual(path: str, entry: Entry) -> bool:
+    return entry.mode in (Mode.SUBMODULE, Mode.SYMLINK) or not can_write(path)
+
+
 def _is_file(path: str, entry: Entry, contents: ContentFile) -> bool:
     """Whether an entry is written as a file or a symlink."""
     if entry.mode is Mode.SUBMODULE or not can_write(path):
@@ -329,7 +378,7 @@ def _is_file(path: str, entry: Entry, contents: ContentFile) -> bool:
 
 def _only(tree: SnapshotTree) -> ContentFile:
     """The contents of one snapshot, without those of others."""
-    contents = ContentFile(tree.size)
-    for entry in tree.files.values():
+    contents = tree.repositories.new_contents()
+    for entry in present(tree.files.changes).values():
         contents.add(entry.blob, tree.contents.read(entry.blob))
     return contents

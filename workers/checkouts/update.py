@@ -1,7 +1,7 @@
 """Plans how a checkout gets from its snapshot to a newer one, with the program's edits on top."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -53,13 +53,13 @@ class Move:
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
     """The files after some edits."""
-    files = dict(tree.files)
+    files: dict[str, Entry | None] = {}
     for edit in edits:
-        files.pop(edit.path, None)
+        files[edit.path] = None
         if edit.after is not None and edit.content is not None:
             tree.contents.add(edit.after.blob, edit.content)
             files[edit.path] = edit.after
-    return replace(tree, files=files)
+    return tree.changed(files)
 
 
 def plan_move(
@@ -73,9 +73,7 @@ def plan_move(
         edits: the program's, by path.
         labels: what the others' last change of each file was for: it names their side of a conflict.
     """
-    moved = {
-        path for path in old.files.keys() | new.files.keys() if old.files.get(path) != new.files.get(path)
-    }
+    moved = set(new.files.since(old.files))
     # No program's edit has such a path, and libgit2 would refuse some of them.
     unlisted = {path: new.files.get(path) for path in moved if not is_normal(path)}
     paths = (moved - unlisted.keys()) | edits.keys()

@@ -5,7 +5,7 @@ Linux records the first read of a file after it was written, and in a sandbox ea
 
 import os
 from bisect import bisect_left, bisect_right
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -73,24 +73,31 @@ class Reads:
         """Take files for unread, as they are now."""
         self._known |= {path: (about.st_ino, about.st_atime_ns) for path, about in files.items()}
 
+    def watch_new(self, files: Mapping[str, os.stat_result], among: Container[str]) -> None:
+        """Watch those files that are `among` some paths and not watched yet."""
+        self.watch({path: files[path] for path in files.keys() - self._known.keys() if path in among})
+
     def recall(self, reads: Mapping[str, int]) -> None:
         """Add files that the program has read in another checkout, each with its snapshot."""
         self.single |= {path: number for path, number in reads.items() if not _is_read_by_git(path)}
 
-    def note(self, files: Mapping[str, os.stat_result], snapshot: int) -> frozenset[str]:
+    def note(
+        self, files: Mapping[str, os.stat_result], snapshot: int, opened: Mapping[str, int] | None = None
+    ) -> frozenset[str]:
         """Note what was read since the last time. Returns these files.
 
         Args:
             files: what the file system tells of all files.
             snapshot: the one that the checkout holds.
+            opened: when files were opened. It counts for those whose access times are not watched.
         """
-        new: dict[str, int] = {}
+        new = {path: time for path, time in (opened or {}).items() if path not in self._known}
         for path, (inode, time) in self._known.items():
             about = files.get(path)
             # What has another inode was replaced: its time tells nothing.
             if about is not None and about.st_ino == inode and about.st_atime_ns != time:
                 new[path] = about.st_atime_ns
-        self.watch({path: files[path] for path in new})
+        self.watch({path: files[path] for path in new if path in files})
         single, searched = split_reads(
             {path: time for path, time in new.items() if not _is_read_by_git(path)}
         )

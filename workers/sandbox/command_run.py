@@ -50,7 +50,7 @@ class CommandOutcome:
 
 async def run(
     command: Sequence[str] | str,
-    fill: Callable[[Path], object],
+    fill: Callable[[Path], object] | None,
     limits: Limits,
     *,
     read_only: Sequence[str] = (),
@@ -69,7 +69,7 @@ async def run(
         fill: writes the checkout to the directory that it is given.
         limits: what the command may use; at the time limit all of its processes are killed.
         read_only: directories of the host that it may read.
-        install: adds what `prepare` has made.
+        install: adds files that need the sandbox itself, such as layers.
         policy: what the command may see.
         tests: the command's purpose is to run tests, so it has failed if none was reported as passed.
         directory: the folder of the checkout that the command starts in.
@@ -87,7 +87,8 @@ async def run(
     except Unavailable as why:
         return not_executed(why)
     async with await sandbox.open_sandbox(limits, policy) as place:
-        await place.in_thread(fill, place.checkout)
+        if fill is not None:
+            await place.in_thread(fill, place.checkout)
         if install is not None:
             await install(place)
         reports = await place.in_thread(JunitFiles, place.checkout, junit) if junit else None

@@ -168,7 +168,8 @@ class Directory:
     def read(self, path: str, limit: int) -> bytes | None:
         """The content of a regular file, or where a symlink leads; None: there is neither.
 
-        It doesn't count as read afterwards. Of a longer file the first `limit` bytes are given.
+        It doesn't count as read afterwards. Of a longer file the first `limit` bytes are given, or with
+        a negative limit the last ones.
         """
         parent, _, name = path.rpartition("/")
         try:
@@ -228,4 +229,7 @@ def _read_node(path: str, mode: int, limit: int) -> bytes:
         os.chmod(path, stat.S_IMODE(mode) | stat.S_IRUSR)
         descriptor = os.open(path, os.O_RDONLY | os.O_NOATIME)
     with os.fdopen(descriptor, "rb") as file:
-        return file.read(limit)
+        size = os.fstat(descriptor).st_size
+        if limit < 0:
+            file.seek(max(0, size + limit))
+        return file.read(min(abs(limit), size))  # Python allocates as much as it is asked for

@@ -50,3 +50,5 @@ FOR_PREPARE = Limits(
 )
 PREPARED_MEGABYTES = 20 * 1024
 """The default size limit of all stored results of `prepare`."""
+OVERLAY_FILES = 250
+"""The default number of files from which checkouts are overlays. A smaller one is quicker to copy."""

@@ -39,21 +39,21 @@ class Namespaces:
     counts_processes: bool
     """True if the kernel limits the processes in there, whoever the worker is."""
 
-    def add_layers(self, directories: Sequence[Path]) -> bool:
+    def add_layers(self, directories: Sequence[Path], renames: bool) -> bool:
         """Put directories of the host beneath all files. Returns False if this kernel can't."""
         ours, theirs = socket.socketpair()
         with ours, theirs:
             passed = (theirs.fileno(), *self.spaces[:2])
             argv = [sys.executable, "-I", "-S", "-c", _START_LAYER, str(Path(__file__).parent)]
-            argv += map(str, (*passed, *directories))
+            argv += map(str, (*passed, int(renames), *directories))
             try:
                 done = subprocess.run(
                     argv, capture_output=True, env={}, pass_fds=passed, timeout=OPEN_SECONDS
                 )
             except subprocess.TimeoutExpired as error:
-                raise Unavailable("Sandbox", "mounting its prepared files has timed out", _REMEDY) from error
+                raise Unavailable("Sandbox", "mounting its shared files has timed out", _REMEDY) from error
             if done.returncode != 0:
-                logger.info("copying prepared files, since an overlay is unavailable: %r", done.stderr)
+                logger.info("copying files, since an overlay is unavailable: %r", done.stderr)
                 return False
             _, [root], _, _ = socket.recv_fds(ours, 1, 1, socket.MSG_CMSG_CLOEXEC)
         os.dup2(root, self.root, inheritable=False)  # paths that name the descriptor stay valid

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
+from codeconvoy.workers.sandbox.limits import OVERLAY_FILES
 from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 
@@ -16,6 +17,8 @@ class SandboxPolicy:
     """Hosts that programs with internet access must not reach."""
     unsandboxed: bool = False
     """Run programs even if the sandbox or one of its limits is unavailable."""
+    overlay_files: int = OVERLAY_FILES
+    """Checkouts with at least this many files are overlays; 0: none is."""
 
     def for_project(self, clone: str) -> "SandboxPolicy":
         """Return the policy under which paths into the user's clone lead to the checkout."""

@@ -117,7 +117,10 @@ class Sandbox:
         """Use `open_sandbox`."""
         self._program, self._made, self._groups = program, made, groups
         self._limits, self._lenient = limits, policy.unsandboxed
-        self.toolchains = policy.toolchains
+        self.policy, self.toolchains = policy, policy.toolchains
+        self.layers: Sequence[Path] = ()
+        """The directories of the host that are mounted beneath `root`."""
+        self._renames, self._callbacks = False, contextlib.ExitStack()
         self._session: Session | None = None
         self._threads: list[asyncio.Future[Any]] = []
         if isinstance(made, Namespaces):
@@ -161,13 +164,25 @@ class Sandbox:
         path.chmod(0o644)
         return f"{self.library}/{name}"
 
-    async def add_layers(self, directories: Sequence[Path]) -> bool:
-        """Put directories of the host beneath `root`, once, before the first program. Writes stay in here.
+    async def add_layers(self, directories: Sequence[Path], *, renames: bool = False) -> bool:
+        """Put directories of the host beneath `root`, before the first program. Writes stay in here.
+
+        Args:
+            directories: the layers, the top one first.
+            renames: programs must be able to rename the folders in them.
 
         Returns:
-            False if that is impossible on this machine.
+            False if the sandbox has layers already, or this machine can't mount them.
         """
-        return isinstance(self._made, Namespaces) and await self.in_thread(self._made.add_layers, directories)
+        if self.layers or not isinstance(self._made, Namespaces):
+            return False
+        if await self.in_thread(self._made.add_layers, directories, renames):
+            self.layers, self._renames = directories, renames
+        return bool(self.layers)
+
+    def on_close(self, callback: Callable[[], None]) -> None:
+        """Have `close` call a function, in a thread, after the last program has ended."""
+        self._callbacks.callback(callback)
 
     async def in_thread(self, work: Callable[[*_Arguments], _T], *arguments: *_Arguments) -> _T:
         """Work on the files in a thread that `close` waits for: later, `root` may name another sandbox."""
@@ -285,6 +300,7 @@ class Sandbox:
             tick_seconds=limits.tick_seconds,
             lenient=self._lenient,
             directory=command.directory,
+            renames=self._renames,
         )
 
     def listen(self, port: int) -> socket.socket:
@@ -310,10 +326,11 @@ class Sandbox:
                 self._session.close()
             await asyncio.gather(*self._threads, return_exceptions=True)
             self._threads.clear()
+            await asyncio.to_thread(self._callbacks.close)
             for group in self._groups:
                 await asyncio.to_thread(group.remove)
             if isinstance(self._made, Namespaces):
-                self._made.close()
+                await asyncio.to_thread(self._made.close)  # the kernel frees all files in this call
             else:
                 await asyncio.to_thread(self._made.remove)
 

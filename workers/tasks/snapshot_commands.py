@@ -6,9 +6,11 @@ import posixpath
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
@@ -70,10 +72,10 @@ class SnapshotCommands:
         limits = _limits_on(tree, seconds)
         return await run(
             _with_arguments(command, arguments) if arguments else command,
-            tree.write,
+            None,
             prepared.add_room(limits) if prepared else limits,
             read_only=tree.shared,
-            install=prepared.restore if prepared else None,
+            install=partial(fill_sandbox, tree, prepared),
             policy=self.preparations.policy.for_project(tree.clone),
             tests=tests,
             directory=self.directory,

@@ -57,8 +57,19 @@ def _share_streams() -> None:
             os.fchmod(descriptor, mode)
 
 
+def _leave_groups() -> None:
+    with open("/proc/self/setgroups") as file:
+        if file.read().strip() == "allow":
+            os.setgroups([])
+
+
+def _become_nobody() -> None:
+    os.setresgid(NOBODY, NOBODY, NOBODY)
+    os.setresuid(NOBODY, NOBODY, NOBODY)
+
+
 def _give_up_privileges(plan: LaunchPlan) -> None:
-    """Leave the worker's session keyring, user and groups, or without a sandbox its capabilities."""
+    """Leave the worker's session keyring and user, or without a sandbox its capabilities."""
     if number := _KEYCTL.get(os.uname().machine):
         result = libc.syscall(number, ctypes.c_long(_JOIN_SESSION_KEYRING), None)
         # Docker's default filter refuses keyctl altogether. Then the command can't use a keyring either.
@@ -66,11 +77,7 @@ def _give_up_privileges(plan: LaunchPlan) -> None:
             call("keyctl", result)
     call("prctl", libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
     if plan.namespaces:
-        with open("/proc/self/setgroups") as file:
-            if file.read().strip() == "allow":
-                os.setgroups([])
-        os.setresgid(NOBODY, NOBODY, NOBODY)
-        os.setresuid(NOBODY, NOBODY, NOBODY)
+        _become_nobody()
         return
     capability = 0
     while libc.prctl(_PR_CAPBSET_DROP, capability, 0, 0, 0) == 0:  # fails after the last one
@@ -83,9 +90,14 @@ def start(plan: LaunchPlan, command: list[str], ask_parent: Callable[[], None]) 
     if plan.namespaces:
         _share_streams()
         _enter_namespaces(plan)
+        _leave_groups()
     ask_parent()  # it puts this process into the cgroups
     with open("/proc/self/oom_score_adj", "w") as file:
         file.write("1000")  # if memory runs out, this goes first, on the whole machine
+    if plan.renames:
+        from .renames import supervise_renames  # its imports would slow down every other start
+
+        supervise_renames(_become_nobody)
     os.chdir(f"{plan.stage}/{CHECKOUT}/{plan.directory}")
     _give_up_privileges(plan)
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)

@@ -1,7 +1,8 @@
-"""Puts directories of the host beneath all files of a sandbox: `layer SOCKET USER MOUNTS DIRECTORY...`.
+"""Puts directories of the host beneath all files of a sandbox: `layer SOCKET USER MOUNTS RENAMES PATH...`.
 
 USER and MOUNTS are descriptors of the sandbox's namespaces. Writes stay in the sandbox. Because one overlay
 covers everything, their folders are no mount points: they can be removed, and their files moved.
+If RENAMES is 1, nothing is mounted unless `renames` works here.
 """
 
 import os
@@ -9,15 +10,18 @@ import socket
 import sys
 
 from .plan import MEMORY, NODEV, NOSUID, STAGE, STRICTATIME, SetUpError, call, libc, mount
+from .renames import pause_renames
 
 
 def main(argv: list[str]) -> None:
     """Mount the overlay, and send a descriptor of its root."""
-    number, user, mounts, *directories = argv[1:]
+    number, user, mounts, renames, *directories = argv[1:]
     try:
         for descriptor in (user, mounts):
             call("setns", libc.setns(int(descriptor), 0))
-        os.mkdir(work := f"{MEMORY}/work")
+        if int(renames):
+            pause_renames()
+        os.makedirs(work := f"{MEMORY}/work", exist_ok=True)
         # Before Linux 6.6 this fails on tmpfs, and an overlay could not make a removed folder again.
         os.setxattr(work, "user.probe", b"")
         # By descriptor, since a path may hold commas and colons, which separate options.

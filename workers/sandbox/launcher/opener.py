@@ -49,7 +49,7 @@ def _limit_namespaces() -> None:
 def _make_files(size: str, files: str) -> int:
     """Mount the file system. Returns a descriptor of its root."""
     mount(None, "/", None, RECURSIVE | PRIVATE)
-    # Each read is recorded, not only the first one: see `checkouts.reads`.
+    # Each read is recorded, not only the first one: see `access_times`.
     flags = NOSUID | NODEV | STRICTATIME
     mount("tmpfs", MEMORY, "tmpfs", flags, f"mode=0755,size={size},nr_inodes={files}")
     os.mkdir(STAGE)

@@ -46,6 +46,8 @@ class LaunchPlan(NamedTuple):
     """True: start the command though a limit can't be set."""
     directory: str = ""
     """Without a sandbox: the folder of the checkout that the command starts in."""
+    renames: bool = False
+    """Let the command rename directories of the overlay's lower layers."""
 
 
 class SetUpError(Exception):

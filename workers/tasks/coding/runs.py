@@ -16,6 +16,7 @@ from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.transcript import Transcript
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
@@ -86,10 +87,15 @@ class AgentRuns:
         prepared = await self._run_prepare(tree) if self.prepare else None
         async with await self._open_sandbox(tree, prepared) as sandbox, AsyncExitStack() as stack:
             conflicts: Mapping[str, str] = {}
+            overlay = await mount_snapshot(sandbox, tree, prepared)
             if draft is None:
-                checkout = await tools.checkouts.open(task.workspace, sandbox.checkout, begun.snapshot)
+                checkout = await tools.checkouts.open(
+                    task.workspace, sandbox.checkout, begun.snapshot, overlay
+                )
             else:
-                checkout, conflicts = await tools.checkouts.reopen(sandbox.checkout, draft, begun.snapshot)
+                checkout, conflicts = await tools.checkouts.reopen(
+                    sandbox.checkout, draft, begun.snapshot, overlay
+                )
             if prepared is not None:
                 await checkout.add_generated(partial(prepared.install, sandbox))
             origin = Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget)

@@ -128,3 +128,12 @@ def test_a_branch_of_a_program_can_be_merged_after_others_have_changed_files(pla
     move(checkout, 1)
     git(checkout.path, "merge", "topic")
     assert edits(checkout) == {"a.py": MINE + b"theirs\n"}
+
+
+def test_git_still_sees_an_earlier_edit_after_an_update(place: CheckoutWorld) -> None:
+    checkout = place.open()
+    (checkout.path / "a.py").write_bytes(MINE)
+    os.utime(checkout.path / "a.py", (1e9, 1e9))  # git reads every file that is as new as the index
+    place.world.edit({"b.py": b"b = 2\n"})
+    move(checkout, 1)
+    assert git(checkout.path, "status", "--porcelain") == "M a.py"

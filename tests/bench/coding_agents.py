@@ -1,148 +1,131 @@
-"""30 coding agents at once in one repository of 2,000 files: how soon they work, and what they take.
+"""Compares a standing fleet with a shell script that gives each agent a git worktree.
 
-The agents are shell scripts that read a file, write down when they have begun, and then stay for a while. So
-everything that is measured is codeconvoy's: checkouts, sandboxes, and a process for each. One checkout is
-measured alone, beside a work tree that git makes.
+Both run the same agents at once. Each notes when it began, sleeps, and appends to a file of its own. The
+script commits and merges the results. CPU time is that of all processes, including Kafka and Redis. Each
+repository is new to the fleet, so its figures include the first checkout.
 """
 
+import os
+import random
 import re
-import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
-from statistics import median
-from tempfile import mkdtemp
+from statistics import geometric_mean
+from typing import NamedTuple
 
 import psutil
 
 from tests.bench.figures import Figure, Wrong
-from tests.bench.fleet_parts import commands
-from tests.bench.ground import Ground
-from tests.support.checkout_world import CheckoutWorld
-from tests.support.fleets import CORE, Fleet, until
-from tests.support.git_repos import repository, tree_of
+from tests.bench.ground import Ground, descendants_cpu
+from tests.bench.user import User
+from tests.support.git_repos import git
 
-AGENTS, FILES, CHECKOUTS = 30, 2_000, 10
-STAY_SECONDS = 20
-"""So long each agent runs: until all of them do."""
-CHECKOUT_MS = 100.0
-SCRIPT = f"""
-number=$(grep -o "^goal [0-9]*$" | tr -dc 0-9)
-cat src/m0/f0.py > /dev/null
-cut -d" " -f1 /proc/uptime > began-$number
-sleep {STAY_SECONDS}
-"""
+AGENTS, SLEEP_SECONDS, SIZES, PREPARED_FILES = 10, 30, (500, 7_000, 70_000), 30_000
+AGENT = 'began=$(date +%s.%N); set -- $(grep "^append "); sleep "$3"; echo "# began $began" >> "$2"'
 ROLES = f"""
 [roles.agent]
 kind = "edit"
 provider = "agent"
 concurrency = {AGENTS}
-options.argv = ['sh', '-c', '''{SCRIPT}''']
+options.argv = ['sh', '-c', '{AGENT}']
+"""
+WORKTREES = """
+work() { git checkout -qf; eval "$PREPARE"; echo "$1" | sh -c "$AGENT"; git add .; git commit -qm "$1"; }
+for goal; do
+    tree=$(mktemp -d "$PWD.XXXXXX")
+    git worktree add -q --detach --no-checkout "$tree"
+    (cd "$tree"; work "$goal") &
+done
+wait
+git -C "$tree" merge -q --no-edit $(for one in "$PWD".*; do git -C "$one" rev-parse HEAD; done)
+git -C "$tree" branch worktrees
+for one in "$PWD".*; do git worktree remove --force "$one"; done
 """
 
 
+class Case(NamedTuple):
+    name: str
+    repo: Path
+    goals: list[str]
+    prepare: str
+
+
+class Cost(NamedTuple):
+    cpu_seconds: float
+    last_start_seconds: float
+    megabytes: float
+    """The largest drop of the whole machine's available memory."""
+
+
 def measure(ground: Ground) -> Iterator[Figure]:
-    """Checkouts alone, then a whole fleet.
-
-    Raises:
-        Wrong: an agent has not done its task.
-    """
-    count = ground.count(FILES, 100)
-    files = {f"src/m{number % 40}/f{number}.py": b"value = %d\n" % number * 200 for number in range(count)}
-    alone, by_git = _checkouts(files)
-    how = f"{count:,} files, median of {CHECKOUTS}; `git worktree add` takes {1e3 * by_git:.0f} ms"
-    yield Figure(
-        "checkout",
-        1e3 * alone,
-        "ms",
-        "aim",
-        CHECKOUT_MS,
-        1.0,
-        at_most=True,
-        how=how,
-        bottleneck="system calls: five for each file",
-    )
-    yield from _fleet(ground, files)
+    """Run the script on each repository while no fleet idles beside it, and then the fleet."""
+    sizes = sorted({ground.count(size, 300) for size in SIZES})
+    cases = [_case(ground, f"{size:,} files", size) for size in sizes]
+    install = f"head -c {ground.count(PREPARED_FILES) * 14_000} /dev/zero | split -a 4 -b 14000 - deps/"
+    cases.append(_case(ground, "with prepare", sizes[0], f"mkdir deps; {install}"))
+    baselines = [_cost(case, _with_worktrees) for case in cases]
+    user, ratios = User(ground.directory / "agents-user", ROLES), []
+    with user.fleet("agent"):
+        _with_convoy(user, _case(ground, "warm-up", 1)._replace(goals=[f"append {_path(0)} 0"]))
+        for case, baseline in zip(cases, baselines, strict=True):
+            cost, name = _cost(case, partial(_with_convoy, user)), f"{len(case.goals)} agents, {case.name}"
+            ratios.append(cost.cpu_seconds / baseline.cpu_seconds)
+            parts = ("CPU", "s"), ("last start", "s"), ("memory", "MB")
+            for (part, unit), ours, theirs in zip(parts, cost, baseline, strict=True):
+                yield Figure(f"{name}: {part}", ours, unit, "worktrees", theirs, at_most=True)
+        user.run(cases[0].repo, "audit")
+    mean = geometric_mean(ratios)
+    yield Figure("agents: CPU", mean, "times", "worktrees", 1.0, 1.0, at_most=True, how="geometric mean")
 
 
-def _checkouts(files: dict[str, bytes]) -> tuple[float, float]:
-    """Seconds for a checkout, and for a work tree of git. Both are in memory, as in an agent's sandbox."""
-    root = Path(mkdtemp(prefix="convoy-bench-", dir="/dev/shm"))
-    world = CheckoutWorld(root, files)
-
-    def by_git(number: int) -> None:
-        command = ("git", "worktree", "add", "--quiet", "--detach", str(root / f"git-{number}"))
-        subprocess.run(command, cwd=root / "repo", check=True)
-
-    try:
-        world.open("first")  # which fills the store that all others share
-        return _median(lambda number: world.open(f"checkout-{number}")), _median(by_git)
-    finally:
-        shutil.rmtree(root)
+def _path(number: int) -> str:
+    return f"src/{number // 1000}/{number // 10}/{number}.py"
 
 
-def _median(work: Callable[[int], object]) -> float:
-    def seconds(number: int) -> float:
-        began = time.monotonic()
-        work(number)
-        return time.monotonic() - began
-
-    return median(seconds(number) for number in range(CHECKOUTS))
-
-
-def _fleet(ground: Ground, files: dict[str, bytes]) -> Iterator[Figure]:
-    agents = ground.count(AGENTS, 3)
-    with ground.prefix() as prefix, commands(ground, prefix, ROLES) as fleet:
-        repo = repository(fleet.directory / "repo", files)
-        fleet.share(*CORE, "agent")
-        job = {
-            "repository": str(repo),
-            "tasks": [{"role": "agent", "goal": f"goal {number}"} for number in range(agents)],
-            "pipeline": {"generate": [], "review": [], "test": []},
-        }
-        disk, memory = _disk(fleet.directory), _memory(fleet)
-        began = time.clock_gettime(time.CLOCK_BOOTTIME)
-        running = fleet.begin("run", fleet.job_file(job), "-o", "json")
-        until(lambda: _at_work(fleet) >= agents, f"{agents} agents work", 300)
-        taken = _memory(fleet) - memory
-        disk = _disk(fleet.directory) - disk
-        ended = fleet.end(running).json()
-    if ended["status"] != "succeeded":
-        raise Wrong(f"the job has ended as {ended['status']}: {ended['reason']}")
-    tree = tree_of(repo, ended["branch"])
-    times = [float(content) for path, (_, content) in tree.items() if path.startswith("began-")]
-    first, last = min(times) - began, max(times) - began
-    how = f"{agents} agents, {len(files):,} files; from `convoy run` on a fleet that runs"
-    yield Figure("coding agents, first at work", first, "s", how=how)
-    yield Figure("coding agents, all at work", last, "s")
-    how = "its processes and those of the fleet, and files in memory"
-    yield Figure("memory for each agent", taken / agents / 2**20, "MB", how=how)
-    yield Figure("disk for each agent", disk / agents / 2**20, "MB")
+def _case(ground: Ground, name: str, files: int, prepare: str = "") -> Case:
+    """Create a packed repository with files of 4 kB, ten in each folder."""
+    repo, rng = ground.directory / re.sub(r"\W", "", name), random.Random(files)
+    git(ground.directory, "init", "--initial-branch=main", repo.name)
+    for setting in (("user.name", "bench"), ("user.email", "bench@example.com")):
+        git(repo, "config", *setting)
+    stream = ["commit refs/heads/main\ncommitter bench <bench@example.com> 0 +0000\ndata 0\n"]
+    stream.append("M 644 inline .gitignore\ndata 5\ndeps\n")
+    for number in range(files):
+        text = "".join(f"setting_number_{line} = {rng.random()}\n" for line in range(100))
+        stream.append(f"M 644 inline {_path(number)}\ndata {len(text)}\n{text}")
+    load = ("git", "fast-import", "--quiet", "--depth=0")
+    subprocess.run(load, cwd=repo, input="".join(stream), text=True, check=True)
+    agents, seconds = ground.count(AGENTS, 2), ground.count(SLEEP_SECONDS, 0)
+    goals = [f"append {_path(agent * files // agents)} {seconds}" for agent in range(agents)]
+    return Case(name, repo, goals, prepare)
 
 
-def _at_work(fleet: Fleet) -> int:
-    """How many agents run now."""
-    return sum(process.info["name"] == "sleep" for process in _processes(fleet))
+def _with_worktrees(case: Case) -> str:
+    variables = {**os.environ, "AGENT": AGENT, "PREPARE": case.prepare, "GIT_CONFIG_GLOBAL": os.devnull}
+    script = ("sh", "-ec", WORKTREES, "sh", *case.goals)
+    subprocess.run(script, cwd=case.repo, env=variables, stdout=subprocess.DEVNULL, check=True)
+    return "worktrees"
 
 
-def _memory(fleet: Fleet) -> int:
-    """Bytes that the fleet and its agents use; pages that they share count once. Their checkouts are in
-    memory, too, which the kernel counts for the whole machine."""
-    pages: int = sum(process.info["memory_full_info"].pss for process in _processes(fleet))
-    in_memory = re.search(r"^Shmem: +(\d+) kB$", Path("/proc/meminfo").read_text(), re.MULTILINE)
-    assert in_memory is not None
-    return pages + 1024 * int(in_memory[1])
+def _with_convoy(user: User, case: Case) -> str:
+    prepare = ("--prepare", case.prepare) if case.prepare else ()
+    user.run(case.repo, "run", "--agent", "agent", "--workspace", case.repo.name, *prepare, *case.goals)
+    return f"convoy/{case.repo.name}"
 
 
-def _processes(fleet: Fleet) -> Iterator[psutil.Process]:
-    root = psutil.Process(fleet["agent"].pid)
-    mine = {root.pid, *(process.pid for process in root.children(recursive=True))}
-    for process in psutil.process_iter(["name", "memory_full_info"]):
-        if process.pid in mine and process.info["memory_full_info"] is not None:
-            yield process
-
-
-def _disk(directory: Path) -> int:
-    """Bytes of all files below a directory."""
-    return sum(path.lstat().st_size for path in directory.rglob("*") if path.is_file())
+def _cost(case: Case, run: Callable[[Case], str]) -> Cost:
+    """Measure a function that returns the branch with the agents' work."""
+    cpu, began, available = descendants_cpu(), time.time(), [psutil.virtual_memory().available]
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(run, case)
+        while wait([running], timeout=0.2).not_done:
+            available.append(psutil.virtual_memory().available)
+    cpu = descendants_cpu() - cpu
+    starts = re.findall(r"(?m)^\+# began (.+)", git(case.repo, "diff", "main", running.result()))
+    if len(starts) != len(case.goals):
+        raise Wrong(f"{running.result()} has the work of {len(starts)} of {len(case.goals)} agents")
+    return Cost(cpu, max(map(float, starts)) - began, 1 + (available[0] - min(available)) // 2**20)

@@ -7,9 +7,10 @@
     commits     those on the workspace's branch
     gates       whether only checked snapshots were green and published
     jobs        whether they have ended as they say, and no task has started before its needs
+    approvals   whether each change under `accept` is what its reviewers approved
 
-Nothing that another process has concluded is believed. In memory are one partition of the projection and
-about 200 bytes for each event.
+Nothing that another process has concluded is believed. In memory are one partition of the projection, the
+list of changes, and about 200 bytes for each event.
 """
 
 import asyncio
@@ -22,6 +23,7 @@ from typing import Any
 
 import msgspec
 
+from codeconvoy.orchestrator.audit.approvals import approval_faults, needs_approval
 from codeconvoy.orchestrator.audit.commits import audit_commits
 from codeconvoy.orchestrator.audit.gate import AuditedDetector
 from codeconvoy.orchestrator.audit.needs import Landings
@@ -31,8 +33,9 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Entry, Event
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CloseAnswered, JobFact, MergeBegun, Queued, RoundAnswered
-from codeconvoy.schemas.proposals import IN_GIT
+from codeconvoy.schemas.proposals import IN_GIT, Proposed
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.dead_letter import SKIP, all_letters, skipped_points
 from codeconvoy.workers.bus.protocol import Bus, Outgoing, Reader, Record, TopicPartition
@@ -43,6 +46,7 @@ from codeconvoy.workers.projection.fields import change_field, change_in
 from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES, ResultIndex, WorkspaceProjector
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces
+from codeconvoy.workers.projection.record_reader import RecordReader
 from codeconvoy.workers.projection.workspace_fields import head_field, head_in
 from codeconvoy.workers.store.partition_state import OFFSET, MemoryStore, StateStore
 from codeconvoy.workers.store.reads import batches
@@ -109,6 +113,8 @@ class _Audit:
         self.report, self.expected = Report(), _Expected()
         self.landings = Landings()
         self._done = self._total = 0
+        self._changes_by_job: dict[str, list[Change]] = {}
+        self._records = RecordReader(reader, sources.codec, sources.topics)
 
     def _passed(self, more: int) -> None:
         self._done += more
@@ -122,12 +128,13 @@ class _Audit:
         ends = {topic: await self.log.ends(topic) for topic in (topics.events, topics.jobs, topics.results)}
         # Whatever is on the other logs by now follows from these records.
         known = await self.log.ends(topics.proposals)
-        await self._wait(ends[topics.jobs], JOBS)
         await self._wait(ends[topics.results], RESULTS)
         self._total = 2 * sum(known.values()) + sum(sum(one.values()) for one in ends.values())
         self._total += sum(ends[topics.jobs].values())
         for number in range(topics.partitions):
             await self._proposals(number, due[number], known[number])
+        # The votes on these changes may be newer than the ends that were read at first.
+        await self._wait(await self.log.ends(topics.jobs), JOBS)
         for number in range(topics.partitions):
             await self._events(number, ends[topics.events][number])
             await self._answers(number, ends[topics.jobs][number])
@@ -165,6 +172,8 @@ class _Audit:
             self.report.workspaces += 1
             self.report.changes += len(changes)
             self.landings.add_changes(changes)
+            for change in changes:
+                self._changes_by_job.setdefault(change.job_id, []).append(change)
             check_line(self.report, name, changes)
             await self._contents(name, changes)
             await audit_commits(self.report, self.sources.workspaces, name, changes, self.sources.cache)
@@ -261,12 +270,27 @@ class _Audit:
             self.report.tasks += len(job.tasks)
             for violation in self.landings.violations(job):
                 self.report.add(Check.ORDER, job.job_id, violation)
+            await self._approvals(job)
             if job.ended and job.open_tasks:
                 self.report.add(
                     Check.JOB, job.job_id, f"it is {job.status}, with {job.open_tasks} open tasks"
                 )
             if job.ended and job.tasks and not job.is_closed:
                 self.report.add(Check.JOB, job.job_id, f"{job.status}, and was never closed")
+
+    async def _approvals(self, job: JobState) -> None:
+        """Compare each change of a job with the proposal that its reviewers have approved."""
+        workspace = job.spec.workspace if job.spec else ""
+        for change in self._changes_by_job.pop(job.job_id, ()):
+            if needs_approval(job, change) and (landed := await self._proposed(workspace, change.offset)):
+                approval = landed.approval
+                approved = await self._proposed(workspace, approval.held.proposal) if approval else None
+                for fault in approval_faults(job, change, landed, approved):
+                    self.report.add(Check.UNAPPROVED, workspace, f"change {change.number}: {fault}")
+
+    async def _proposed(self, workspace: str, offset: int) -> Proposed | None:
+        record = await self._records.proposal(workspace, offset)
+        return record.payload if record is not None and isinstance(record.payload, Proposed) else None
 
 
 # Comparing ------------------------------------------------------------------------------------------

@@ -21,6 +21,8 @@ class Check(StrEnum):
     """Changes are numbered without gaps, and each goes on from the one before. Tasks follow their needs."""
     PROJECTION = "projection"
     """The projection in Redis is, byte for byte, what the logs fold to."""
+    UNAPPROVED = "unapproved"
+    """Under `accept`, each change of an agent is an approved proposal or its clean merge."""
     JOB = "job"
     """A job that has ended has no open task, and is closed."""
     GATE = "gate"

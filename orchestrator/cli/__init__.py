@@ -33,6 +33,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "undo": ("undo",),
     "publish": ("publish",),
     "conflicts": ("conflicts",),
+    "decide": ("approve", "reject"),
     "why": ("why",),
     "inspect": ("state", "log"),
     "audit": ("audit",),

@@ -12,6 +12,13 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, duration, plain
 from codeconvoy.orchestrator.cli.gate_view import gate_changes, gate_lines, gate_summary, running_checks
+from codeconvoy.orchestrator.cli.review_view import (
+    decision_lines,
+    new_decisions,
+    review_progress,
+    review_summary,
+)
+from codeconvoy.orchestrator.jobs.arbitration import open_decisions
 from codeconvoy.orchestrator.jobs.job_results import (
     answer_of,
     awaited_by,
@@ -154,6 +161,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
             {"task_id": task_id, "question": one.number, "text": one.text}
             for task_id, one in open_questions(job).items()
         ],
+        "decisions": open_decisions(job),
         "retry_of": job.spec.retry.job if job.spec else "",
         "budget": job.spec.budget if job.spec else None,
         "spent": spent(job),
@@ -183,6 +191,7 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
         yield from _task_changes(old, state)
         yield from _order_changes(after, old, state)
     yield from _delays(before, after)
+    yield from new_decisions(before, after)
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {_short(reason)}"
@@ -236,7 +245,9 @@ def _task_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
     what = f"{new.task.role} {plain(label_of(new))}".rstrip()
     if new.question is not None and (old is None or old.question != new.question):
         yield f"{what} asks: " + "\n".join(question_lines(new))
-    elif old is not None and new.task.round > old.task.round:
+    elif step := review_progress(old, new):
+        yield f"{what}: {_short(step)}"
+    elif old is not None and new.task.round > old.task.round and new.acceptance is None:
         yield f"{what}: round {new.task.round}" + (f": {_short(new.reason)}" if new.reason else "")
     elif (old is None or old.status is not new.status) and not new.status.is_open:
         said = new.reason or answer_of(new)
@@ -270,7 +281,7 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
         return "See `convoy doctor`"
     job = look.job
     waiting = [state for state in job.tasks.values() if state.status.is_open and not state.is_blocked]
-    tasks = [queued(state) for state in waiting if not state.waits_for_person]
+    tasks = [queued(one) for one in waiting if not one.waits_for_person and one.status is not TaskStatus.HELD]
     runners = {RUNNER_ROLE for state in waiting if state.status is TaskStatus.QUEUED}
     if absent := sorted({*runners, *(task.role for task in tasks)} - set(running)):
         return f"Is a worker of each role running? None is seen of {', '.join(absent)}. See `convoy doctor`"
@@ -282,6 +293,10 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
         *(line for _, line in agents),
         *(f"Waiting for {_work_of(task)}. See `convoy tasks`" for task in tasks),
         *(f'An agent waits for: convoy answer {one[:SHORT_ID]} "…"' for one in open_questions(job)),
+        *(
+            f"A split vote waits for you. See `convoy task show {one.task_id[:SHORT_ID]}`"
+            for one in open_decisions(job)
+        ),
         *("A conflict waits for a person. See `convoy conflicts list`" for _ in waiting),
     ]
     return next(iter(causes), "No task is open. See `convoy doctor`")
@@ -377,6 +392,8 @@ def progress(look: Look, now: int, events: tuple[str, ...]) -> Table:
         grid.add_row("conflict", Text(f"{plain(path)}: {strategy}", "yellow"))
     for task_id, question in list(open_questions(job).items())[:CONFLICTS_SHOWN]:
         grid.add_row("question", Text(f"{task_id[:SHORT_ID]}: {_short(question.text)}", "yellow"))
+    for decision in open_decisions(job)[:1]:
+        grid.add_row("decision", Text("\n".join(decision_lines(decision)), "yellow"))
     for line in events:
         grid.add_row("", Text(line, "dim"))
     return grid
@@ -486,7 +503,9 @@ def _results(job: JobState) -> Iterator[tuple[str, str]]:
     if unresolved := job.tally.unresolved:
         tries = sorted(unresolved.items(), key=lambda one: -one[1])
         yield "conflicts", f"{job.tally.conflicts}; failed tries: " + ", ".join(f"{n} {c}" for n, c in tries)
-    if job.spec is not None and job.spec.pipeline.review:
+    if job.spec is not None and job.spec.accept.reviewers:
+        yield "reviews", review_summary(job)
+    elif job.spec is not None and job.spec.pipeline.review:
         approved, asked = files_approved(job)
         yield "reviews", f"{approved} of {asked} changed files approved"
     if (tests := tests_of(job)).asked:

@@ -29,7 +29,8 @@ from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, follow_transcript, turns_of
-from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue
+from codeconvoy.orchestrator.jobs.arbitration import votes_on
+from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue, reviewed_patch
 from codeconvoy.orchestrator.jobs.gate_status import read_gate
 from codeconvoy.orchestrator.jobs.job_results import (
     agents_at_work,
@@ -44,6 +45,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.llm.prompt_store import TranscriptEntry
@@ -130,7 +132,7 @@ def show(
     ] = False,
     diff: Annotated[
         bool,
-        typer.Option("--diff", help="Print only the edits of its coding agent, for `git apply`."),
+        typer.Option("--diff", help="Print only the edits of its coding agent, or those that it reviews."),
     ] = False,
     output: OutputOption = Output.TEXT,
     follow: Annotated[
@@ -161,7 +163,10 @@ def show(
 
     job, state, turns = with_fleet(work)
     if output is Output.JSON:
-        print_json(task_json(job, state) | {"calls": [turn_json(turn, texts=prompts) for turn in turns]})
+        print_json(
+            task_json(job, state)
+            | {"votes": votes_on(job, state), "calls": [turn_json(turn, texts=prompts) for turn in turns]}
+        )
         return
     for line in (*task_lines(job, state, turns), *(turn_lines(turns, texts=prompts))):
         stdout().print(plain(line), soft_wrap=True)
@@ -205,7 +210,11 @@ def _print_entry(entry: dict[str, Any], output: Output) -> None:
 def _show_diff(task: str, output: Output) -> None:
     async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
         _, state = await find_task(fleet.jobs(), task)
-        return state, await patch_of(fleet, state.task)
+        return state, await (
+            reviewed_patch(fleet, state)
+            if isinstance(state.task.work, ReviewWork)
+            else patch_of(fleet, state.task)
+        )
 
     state, patch = with_fleet(work)
     if output is Output.JSON:
@@ -300,6 +309,8 @@ def task_lines(job: JobState, state: TaskState, turns: Sequence[ModelCall]) -> I
         yield f"message {message.by or 'convoy'}: {message.text}"
     for name, line in zip(("asks", ""), question_lines(state), strict=False):
         yield f"{name:<8}{line}"
+    for ballot in votes_on(job, state):
+        yield f"vote    {ballot}".replace("\n", "\n          ")
     yield f"calls   {calls}"
 
 

@@ -48,7 +48,7 @@ def why(
     branch: Annotated[str | None, typer.Option(hidden=True)] = None,
     repository: Annotated[Path, typer.Option(hidden=True)] = Path(),
 ) -> None:
-    """Show who wrote a line: agent, task, job, prompt and cost.
+    """Show who wrote a line: agent, task, job, prompt, cost and votes.
 
     ```sh
     convoy why src/app.py:42
@@ -70,7 +70,7 @@ def why(
             moment = await change_on_branch(fleet, place, path, repository, branch)
         found = await causes_of(fleet, reader_of(fleet), place, path, int(number), moment)
         turns = await turns_of(fleet.prompts(), place, found.change.task_id)
-        return found, [turn for turn in turns if turn.call.round == found.change.round]
+        return found, [turn for turn in turns if turn.call.round == found.round]
 
     found, turns = with_fleet(work)
     if output is Output.JSON:
@@ -94,7 +94,7 @@ def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
         rows.append(("merged by", change.merged_by))
     if change.rules:
         rows.append(("rules", ", ".join(change.rules)))
-    rows.append(("task", f"{change.task_id}, round {change.round}{goal}"))
+    rows.append(("task", f"{change.task_id}, round {found.round}{goal}"))
     if found.job is not None and found.job.spec is not None:
         rows.append(("job", f"{change.job_id}  {found.job.status}: {first_line(goal_of(found.job.spec))}"))
     if proposed is not None and proposed.reads:
@@ -106,6 +106,8 @@ def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
         rows.append(("cost", cost_of(usage)))
         rows.append(("prompt", f"{state} (sha256 {usage.prompt_sha256[:SHORT]}…)"))
     rows += [("review", f"{event.role} {about(event)}") for event in found.reviews]
+    for name, ballots in (("earlier", found.earlier_votes), ("vote", found.votes)):
+        rows += [(name, " ".join(str(ballot).split())) for ballot in ballots]
     rows += [("test", f"{event.file_path} {about(event)}") for event in found.tests]
     rows += [("after", _brief(change)) for change in found.before]
     return [f"{found.path}:{found.line}: {found.text}", *(f"  {name:<10}  {value}" for name, value in rows)]
@@ -129,6 +131,8 @@ def why_json(found: Causes) -> dict[str, Any]:
         "usage": msgspec.to_builtins(usage),
         "before": [_change_json(change) for change in found.before],
         "reviews": [_event_json(event) for event in found.reviews],
+        "votes": found.votes,
+        "earlier_votes": found.earlier_votes,
         "tests": [_event_json(event) for event in found.tests],
     }
 

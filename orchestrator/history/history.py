@@ -4,12 +4,14 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import takewhile
 
 import pygit2
 from pygit2.enums import DiffOption
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.jobs.arbitration import arbitrations_of, votes_on
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event, EventType
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -17,6 +19,7 @@ from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.topics import file_key
+from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces
 from codeconvoy.workers.projection.record_reader import RecordReader
@@ -149,6 +152,23 @@ class Causes:
     reviews: Sequence[Event]
     tests: Sequence[Event]
     """Of versions that hold the change."""
+
+    @property
+    def round(self) -> int:
+        """The round in which the agent wrote the change. An accepted change lands in a later one."""
+        return self.proposed.approval.round if self.proposed and self.proposed.approval else self.change.round
+
+    @property
+    def votes(self) -> Sequence[Ballot]:
+        """The votes by which the change was accepted, and those of people on its file."""
+        accepted = self.proposed.approval.ballots if self.proposed and self.proposed.approval else ()
+        return (*accepted, *(arbitrations_of(self.job, self.path, self.change.number) if self.job else ()))
+
+    @property
+    def earlier_votes(self) -> Sequence[Ballot]:
+        """The votes on earlier versions of the change."""
+        votes = votes_on(self.job, self.task) if self.job and self.task else ()
+        return tuple(takewhile(lambda ballot: ballot not in self.votes, votes))
 
 
 async def causes_of(

@@ -18,13 +18,14 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import LeftOut, Proposed, Terms
 from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.projection.task_records import latest_draft
 from codeconvoy.workers.resolution.object_store import object_store
+from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,17 @@ async def patch_of(fleet: Fleet, task: Task) -> Patch:
     diff = await diff_of(FileReader(fleet.workspaces(), fleet.cache), task.workspace, draft)
     missing = {file.path: file.reason for file in left_out if not file.patch}
     return Patch(diff + b"".join(file.patch for file in left_out), missing)
+
+
+async def reviewed_patch(fleet: Fleet, state: TaskState) -> Patch:
+    """Return the change that a reviewer or an arbiter votes on."""
+    parts, task, work = WorkerParts.of(fleet, _client()), state.task, state.task.work
+    assert isinstance(work, ReviewWork), "only a review has one"
+    if work.held is None:
+        change = await change_of_file(parts.files, task, work.since, state.change or task.after)
+        return Patch(change.diff.encode(), {})
+    proposed = await HeldProposals(parts.files, parts.records).read(task.workspace, work.held)
+    return Patch(await diff_of(parts.files, task.workspace, proposed), {})
 
 
 async def draft_of(fleet: Fleet, task: Task) -> Proposed:

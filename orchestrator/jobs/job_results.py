@@ -11,7 +11,17 @@ from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
 from codeconvoy.schemas.results import Tested, Worked
-from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork, RevertWork, Task, TestWork
+from codeconvoy.schemas.tasks import (
+    AddTestsWork,
+    CheckWork,
+    EditWork,
+    PlanWork,
+    RevertWork,
+    ReviewWork,
+    Task,
+    TestWork,
+    TrialWork,
+)
 
 MAX_GOAL_CHARS = 60
 """Of a goal that stands for its task."""
@@ -76,6 +86,10 @@ def subject_of(task: Task) -> str:
             return path
         case EditWork() if not task.path:
             return short_goal(task.goal)
+        case ReviewWork(ballots=ballots) if not task.path:
+            return f"{'arbitration' if ballots else 'review'} of {short_goal(task.goal)}"
+        case AddTestsWork() | TrialWork():
+            return f"tests for {short_goal(task.goal)}"
         case CheckWork(is_preflight=True):
             return "preflight"
         case PlanWork():
@@ -99,7 +113,8 @@ def agents_at_work(job: JobState) -> list[str]:
     return [
         task_id
         for task_id, state in job.tasks.items()
-        if state.status.is_open and isinstance(state.task.work, PlanWork | EditWork)
+        if state.status.is_open
+        and isinstance(state.task.work, PlanWork | EditWork | ReviewWork | AddTestsWork)
     ]
 
 

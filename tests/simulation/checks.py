@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from codeconvoy.orchestrator.audit.approvals import approval_faults, needs_approval
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Event, Strategy
 from codeconvoy.schemas.job import fold as job_fold
@@ -14,9 +15,11 @@ from codeconvoy.schemas.job.waits import next_wait
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobFinished, JobStatus, RoundAnswered
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.submissions import SubmissionAnswer
+from codeconvoy.schemas.votes import PERSON
 from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.contents import contents_of
+from codeconvoy.workers.projection.job_projector import JOBS
 from codeconvoy.workers.projection.projector import WORKSPACES, ProjectedWorkspace
 from tests.simulation.fleet import SimFleet
 from tests.simulation.line import Line
@@ -37,6 +40,7 @@ def problems(fleet: SimFleet) -> list[str]:
         _prompt,
         _states,
         _line,
+        _approved,
         _events,
         _snapshots,
         _contents,
@@ -146,7 +150,7 @@ def _prompt(fleet: SimFleet, folded: Folded) -> Iterator[str]:
         jobs[fact.job_id], _ = job_fold.fold(before, fact)
         if isinstance(fact.payload, DeadlinePassed) and fact.payload.task_id in before.tasks:
             late = before.tasks[fact.payload.task_id]
-            if late.strategy is not Strategy.HUMAN:
+            if late.strategy is not Strategy.HUMAN and late.task.role != PERSON:
                 yield f"{late.task.role} was late with {late.task.path}, round {fact.payload.round}"
 
 
@@ -158,6 +162,17 @@ def _states(fleet: SimFleet, folded: Folded) -> Iterator[str]:
 def _line(fleet: SimFleet, folded: Folded) -> Iterator[str]:
     """The changes have numbers without gaps, and each of them has landed by the rules."""
     yield from folded.line.problems[:MAX_SHOWN]
+
+
+def _approved(fleet: SimFleet, folded: Folded) -> Iterator[str]:
+    """Under `accept`, each change of an agent is an approved proposal or its clean merge."""
+    jobs = {job.job_id: job for job in folded.folds[JOBS].states.values()}
+    for change in (change for state in _workspaces(folded) for change in state.landed):
+        if change.job_id and needs_approval(jobs[change.job_id], change):
+            landed = folded.proposals[change.offset].payload
+            approved = landed.approval and folded.proposals[landed.approval.held.proposal].payload
+            for fault in approval_faults(jobs[change.job_id], change, landed, approved):
+                yield f"change {change.number}: {fault}"
 
 
 def _events(fleet: SimFleet, folded: Folded) -> Iterator[str]:

@@ -77,7 +77,7 @@ class SimFleet(World):
         }
         self._cached: dict[str, bytes] = {}
         kinds = dict.fromkeys(plan.editors, RoleKind.EDIT)
-        kinds |= {"reviewer": RoleKind.REVIEW, "tester": RoleKind.TEST}
+        kinds |= dict.fromkeys(plan.reviewers, RoleKind.REVIEW) | {"tester": RoleKind.TEST}
         kinds |= {"merger": RoleKind.MERGE} if plan.merging else {}
         self.roles = {name: Role(name, kind, "a stub", "stub") for name, kind in kinds.items()}
         self._feed = SimChangeFeed(Random(f"moves {plan.seed}"), loop)

@@ -1,6 +1,6 @@
 """What is simulated: jobs, agents and faults, all drawn from the seed."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 import msgspec
@@ -8,12 +8,14 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.job.task_graph import order_problems
-from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, OnMove, Pipeline, TaskKind, TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, JobSpec, OnMove, Pipeline, TaskKind, TaskSpec
+from codeconvoy.schemas.votes import PERSON
 from tests.simulation.stubs import Moods, Repository
 from tests.simulation.world import Storm
 
 WORKSPACE = "w"
 EDITORS = ("alpha", "beta", "gamma")
+REVIEWERS = ("reviewer", "critic")
 NEW_FILES = ("new.txt", "sub/new.txt")
 STRATEGIES = (
     (Strategy.THREE_WAY, Strategy.REWORK, Strategy.HUMAN),
@@ -57,6 +59,7 @@ class Plan:
     """Two processes of every kind, from the start."""
     merging: bool
     """There is a merger, whom the jobs ask."""
+    reviewers: tuple[str, ...] = REVIEWERS[:1]
 
 
 def plan_of(seed: int, *, stormy: bool = False) -> Plan:
@@ -93,6 +96,23 @@ def plan_of(seed: int, *, stormy: bool = False) -> Plan:
         twins=random.random() < 0.4,
         merging=merging,
     )
+
+
+def reviewed_plan_of(seed: int, *, stormy: bool = False) -> Plan:
+    """Return the plan of a seed, with a tester, reviewers and an arbiter for whole changes."""
+    plan, random = plan_of(seed, stormy=stormy), Random(f"accept {seed}")
+    jobs = []
+    for job in plan.jobs:
+        reviewers = REVIEWERS[: random.choice((0, 1, 2, 2, 2))]
+        accept = AcceptSpec(
+            tester=random.choice(("", "", "tester")),
+            reviewers=reviewers,
+            quorum=random.randint(0, len(reviewers)),
+            arbiter=random.choice(("", "reviewer", PERSON)),
+        )
+        pipeline = msgspec.structs.replace(job.spec.pipeline, review=() if reviewers else REVIEWERS, quorum=2)
+        jobs.append(replace(job, spec=msgspec.structs.replace(job.spec, accept=accept, pipeline=pipeline)))
+    return replace(plan, jobs=tuple(jobs), reviewers=REVIEWERS)
 
 
 def _content(random: Random) -> bytes:

@@ -18,6 +18,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.ids import derived
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Void
+from codeconvoy.schemas.votes import decide
 from codeconvoy.schemas.workspace import landing
 from codeconvoy.schemas.workspace.landing import IGNORED, Verdict
 from codeconvoy.schemas.workspace.state import OPEN, Round, Workspace
@@ -132,6 +133,20 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     ),
     "blame without checking the head": FleetBug(
         {"codeconvoy.workers.tasks.gate.search.judge_head": lambda evidence: True}, ["_gate"], world="gate"
+    ),
+    "approval survives any merge": FleetBug(
+        {f"{_RULES}.must_hold": lambda workspace, proposed: proposed.terms.hold and bool(proposed.edits)},
+        ["_approved"],
+        world="reviews",
+    ),
+    "quorum of one": FleetBug(
+        {
+            "codeconvoy.schemas.job.acceptance.decide": lambda ballots, quorum, _: decide(
+                ballots, min(quorum, 1), False
+            )
+        },
+        ["_approved"],
+        world="reviews",
     ),
     "outputs lost": FleetBug(_NOT_AGAIN, ["_events"]),
     "contents dropped": FleetBug(

@@ -15,7 +15,7 @@ from tests.simulation.fleet import SimFleet
 from tests.simulation.gate_checks import gate_problems
 from tests.simulation.gated_fleet import GatedFleet, gated_plan_of
 from tests.simulation.loop import SimulationLoop, Stuck
-from tests.simulation.plans import plan_of
+from tests.simulation.plans import plan_of, reviewed_plan_of
 from tests.simulation.process import Killed, SimProcess
 from tests.simulation.world import Engines, World
 
@@ -123,6 +123,11 @@ def _gate(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Ch
     return fleet, partial(gate_problems, fleet)
 
 
+def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
+    fleet = SimFleet(reviewed_plan_of(seed, stormy=stormy), loop, engines)
+    return fleet, partial(fleet_problems, fleet)
+
+
 def _engines(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
     world = EngineWorld(engine_plan_of(seed, stormy=stormy), loop, engines)
     return world, partial(engine_problems, world)
@@ -140,6 +145,7 @@ def _at_point(
 WORLDS: Mapping[str, Callable[[int, SimulationLoop, Engines, bool], Checked]] = {
     "fleet": _fleet,
     "gate": _gate,
+    "reviews": _reviews,
     "engines": _engines,
 } | {name: partial(_at_point, strike) for name, strike in STRIKES.items()}
 """What can be simulated, by the name that selects it. Where a tiny world is struck at a point, the

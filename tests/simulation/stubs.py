@@ -19,8 +19,18 @@ from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import Carried, Edit, Listed, ProposalPayload, Proposed, WorkspaceOpened
 from codeconvoy.schemas.results import Checked, Imported, Published, Tested, Worked
 from codeconvoy.schemas.roles import RoleKind
-from codeconvoy.schemas.tasks import CheckWork, EditWork, ImportWork, PublishWork, RevertWork, RunWork, Task
+from codeconvoy.schemas.tasks import (
+    CheckWork,
+    EditWork,
+    ImportWork,
+    PublishWork,
+    RevertWork,
+    RunWork,
+    Task,
+    TrialWork,
+)
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
+from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.git.contents import is_in_git
 from codeconvoy.workers.projection.protocol import SeenFile, Workspaces
 from codeconvoy.workers.resolution.regions import PartialMerge
@@ -75,11 +85,11 @@ class StubAgent:
         if context.merge is not None:
             return self._merge(context, context.merge.partial)
         if self.kind is RoleKind.TEST:
-            test = context.others[0]
+            (test_path,) = writable(context)
             if context.file.content is None:
                 return Edits(())
             text = f"not python, so that no linter is asked {random.randrange(10**6)}\n"
-            return Edits((FileEdit(test.path, text.encode()),), "tests")
+            return Edits((FileEdit(test_path, text.encode()),), "tests")
         work = context.task.work
         also = work.also if isinstance(work, EditWork) else ()
         files = (context.file, *(one for one in context.others if one.path in also and random.random() < 0.5))
@@ -255,7 +265,7 @@ class StubRunner:
         await asyncio.sleep(self.random.random())
         has_passed = self.random.random() >= 0.2
         match task.work:
-            case RunWork():
+            case RunWork() | TrialWork():
                 outcome = "passed" if has_passed else self.random.choice(("failed", "regressed"))
                 return Proposed(snapshot=number, reads=tuple(paths), result=Tested(outcome=outcome))
             case CheckWork():

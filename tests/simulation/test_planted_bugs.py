@@ -40,6 +40,8 @@ FOUND_AT: Mapping[str, int] = {
     "batch lands out of turn": 1,
     "green inside a batch": 0,
     "blame without checking the head": 22,
+    "approval survives any merge": 0,
+    "quorum of one": 0,
     "outputs lost": 3,
     "contents dropped": 1,
     "a job for each record": 1,

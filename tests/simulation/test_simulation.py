@@ -7,6 +7,7 @@ everything is done exactly once, and all that is left is what one undisturbed fo
     engines   pool engines → fold engines, several processes of each, tens of tasks of every kind
     fleet     one to three jobs over shared files: every process of a fleet but agents and git
     gate      the same fleet with goals and a check: agents err, people push, the check is flaky
+    reviews   the same fleet, with testers, reviewers and arbiters of whole changes
     kill …    the smallest world of engines, struck once: at its first point, its second, and so on
 
 `CONVOY_SIM_WORLD` and `CONVOY_SIM_SEED` select what `-k replay` runs.
@@ -30,6 +31,7 @@ from tests.simulation.simulation import SEED_VARIABLE, WORLD_VARIABLE, Verdict, 
 ENGINE_SEEDS = 1_000
 FLEET_SEEDS = 150
 GATE_SEEDS = 60
+REVIEW_SEEDS = 50
 ROOT = Path(__file__).parents[2]
 
 VerdictOf = Callable[[str, int], Verdict]
@@ -52,6 +54,13 @@ def test_fleet(world: str, seed: int, verdict_of: VerdictOf) -> None:
 @pytest.mark.parametrize("seed", range(GATE_SEEDS))
 @pytest.mark.parametrize("world", ["gate"])
 def test_gate(world: str, seed: int, verdict_of: VerdictOf) -> None:
+    verdict = verdict_of(world, seed)
+    assert not verdict.problems, verdict.report()
+
+
+@pytest.mark.parametrize("seed", range(REVIEW_SEEDS))
+@pytest.mark.parametrize("world", ["reviews"])
+def test_reviews(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
     assert not verdict.problems, verdict.report()
 

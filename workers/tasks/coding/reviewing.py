@@ -1,6 +1,5 @@
 """Has a coding agent review a change, arbitrate a split vote, or add tests to a change."""
 
-import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
@@ -24,7 +23,7 @@ from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of
 from codeconvoy.workers.tasks.coding.runs import AgentRuns
-from codeconvoy.workers.tasks.held_proposals import change_between, with_tests
+from codeconvoy.workers.tasks.held_proposals import change_of_file, with_tests
 
 
 class _WrittenVote(msgspec.Struct, frozen=True):
@@ -121,11 +120,8 @@ async def _open_held(runs: AgentRuns, held: Held) -> AsyncIterator[tuple[AgentRu
 @asynccontextmanager
 async def _open_file(runs: AgentRuns, since: int) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
     """Set up the agent on the newest snapshot, with the changes of the task's file after `since`."""
-    files, task = runs.tools.held.files, runs.task
     async with runs.open() as run:
-        versions = [await files.version(task.workspace, task.path, n) for n in (since, run.checkout.snapshot)]
-        before, after = await files.fill(task.workspace, versions)
-        change = await asyncio.to_thread(change_between, [before], [after])
+        change = await change_of_file(runs.tools.held.files, runs.task, since, run.checkout.snapshot)
         _give(run, review_messages.DIFF_FILE, change.diff)
         yield run, change
 

@@ -3,6 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.jobs.commands import send_command
+from codeconvoy.schemas.commands import ApproveCommand, RejectCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.voting import awaits_vote, ballots_of
@@ -59,6 +62,21 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
     waiting = ", ".join(one.task_id for one in found)
     remedy = f"These tasks wait for one: {waiting}" if found else "`convoy watch` shows when a vote is split"
     raise BadInput("TASK", f"task {task_id} is {state.status}, and waits for no decision", remedy)
+
+
+async def cast_vote(
+    fleet: Fleet, decision: OpenDecision, approved: bool, person: str, comment: str = ""
+) -> None:
+    """Decide a split vote, and wait until its job has taken the decision.
+
+    Raises:
+        BadInput: somebody else was faster, or the deadline has passed.
+        Unavailable: no orchestrator answers.
+    """
+    command = ApproveCommand if approved else RejectCommand
+    await send_command(
+        fleet, command(job_id=decision.job_id, task_id=decision.task_id, by=person, text=comment)
+    )
 
 
 def votes_on(job: JobState, state: TaskState) -> tuple[Ballot, ...]:

@@ -138,10 +138,12 @@ def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     edits = stages.generate if spec.files or spec.planner else ()
     planner = (spec.planner,) if spec.planner else ()
     tasks = (task.role for task in spec.tasks)
-    merger = (stages.merge,) if _merges(spec) else ()
-    return tuple(
-        dict.fromkeys((*planner, *edits, *tasks, *stages.review, *stages.test, *merger, *spec.accept.roles))
+    has_paths = any(task.path for task in spec.tasks) or (
+        bool(spec.files or spec.planner) and not spec.plans_goals
     )
+    judges = (*stages.review, *stages.test) if has_paths else ()
+    merger = (stages.merge,) if _merges(spec) else ()
+    return tuple(dict.fromkeys((*planner, *edits, *tasks, *judges, *merger, *spec.accept.roles)))
 
 
 def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:

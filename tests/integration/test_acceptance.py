@@ -84,7 +84,7 @@ def test_a_change_lands_with_its_tests_after_both_have_been_mended(place: Place,
     assert files["size"] == b"42 m\n"
     assert files.keys() - FILES.keys() == {"size", "tests/size.sh"}
     assert reviewed_by(place) == [["first", "grep"]]
-    why = place.fleet.convoy("why", "size:1", "--workspace", place.directory.name, "-o", "json").json
+    why = place.fleet.convoy("why", "size:1", "--workspace", place.directory.name, "-o", "json").json()
     assert [(vote["voter"], vote["approved"]) for vote in why["votes"]] == [("first", True), ("grep", True)]
     assert why["earlier_votes"][0]["comments"] == "name the unit"
 
@@ -172,7 +172,7 @@ def test_a_person_decides_and_the_approval_survives_a_clean_merge(place: Place) 
     outdated = decisions(2)[fix["goal"]]
     assert "second rejected: risky" in fleet.convoy("task", "show", outdated).good().out
     assert "+    return a + b" in fleet.convoy("task", "show", outdated, "--diff").good().out
-    assert fleet.convoy("conflicts", "list", "-o", "json").json == []
+    assert fleet.convoy("conflicts", "list", "-o", "json").json() == []
     fleet.convoy("reject", outdated[:8], "add a note").good()
     waiting = decisions(4)
     assert "waits for no decision" in fleet.convoy("approve", outdated).err

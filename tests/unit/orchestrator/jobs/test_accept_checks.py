@@ -42,7 +42,9 @@ def test_a_mistake_is_refused(accept: dict[str, Any], field: str, reason: str) -
 
 def test_every_role_but_the_person_gets_a_worker() -> None:
     spec = job(
-        accept={"tester": "aider", "reviewers": ["codex", "reviewer"], "arbiter": "human"}, check="make"
+        accept={"tester": "aider", "reviewers": ["codex", "reviewer"], "arbiter": "human"},
+        check="make",
+        pipeline={},
     )
     assert [*problems(spec, load_roles()), *accept_warnings(spec)] == []
     assert roles_asked(spec) == ("codex", "aider", "reviewer")

@@ -98,9 +98,9 @@ def plan_of(seed: int, *, stormy: bool = False) -> Plan:
     )
 
 
-def reviewed_plan_of(seed: int, *, stormy: bool = False) -> Plan:
-    """Return the plan of a seed, with a tester, reviewers and an arbiter for whole changes."""
-    plan, random = plan_of(seed, stormy=stormy), Random(f"accept {seed}")
+def with_reviews(plan: Plan) -> Plan:
+    """Return a plan with a tester, reviewers and an arbiter for whole changes."""
+    random = Random(f"accept {plan.seed}")
     jobs = []
     for job in plan.jobs:
         reviewers = REVIEWERS[: random.choice((0, 1, 2, 2, 2))]

@@ -15,7 +15,7 @@ from tests.simulation.fleet import SimFleet
 from tests.simulation.gate_checks import gate_problems
 from tests.simulation.gated_fleet import GatedFleet, gated_plan_of
 from tests.simulation.loop import SimulationLoop, Stuck
-from tests.simulation.plans import plan_of, reviewed_plan_of
+from tests.simulation.plans import plan_of, with_reviews
 from tests.simulation.process import Killed, SimProcess
 from tests.simulation.world import Engines, World
 
@@ -124,7 +124,10 @@ def _gate(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Ch
 
 
 def _reviews(seed: int, loop: SimulationLoop, engines: Engines, stormy: bool) -> Checked:
-    fleet = SimFleet(reviewed_plan_of(seed, stormy=stormy), loop, engines)
+    if seed % 2:
+        gated = GatedFleet(with_reviews(gated_plan_of(seed, stormy=stormy)), loop, engines)
+        return gated, partial(gate_problems, gated)
+    fleet = SimFleet(with_reviews(plan_of(seed, stormy=stormy)), loop, engines)
     return fleet, partial(fleet_problems, fleet)
 
 

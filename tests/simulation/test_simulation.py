@@ -7,7 +7,7 @@ everything is done exactly once, and all that is left is what one undisturbed fo
     engines   pool engines → fold engines, several processes of each, tens of tasks of every kind
     fleet     one to three jobs over shared files: every process of a fleet but agents and git
     gate      the same fleet with goals and a check: agents err, people push, the check is flaky
-    reviews   the same fleet, with testers, reviewers and arbiters of whole changes
+    reviews   either of the two, with testers, reviewers and arbiters of whole changes
     kill …    the smallest world of engines, struck once: at its first point, its second, and so on
 
 `CONVOY_SIM_WORLD` and `CONVOY_SIM_SEED` select what `-k replay` runs.

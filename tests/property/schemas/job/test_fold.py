@@ -11,13 +11,14 @@ from hypothesis import strategies as st
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.fold import fold
-from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, TaskStatus
 from codeconvoy.schemas.job.step import AnswerSubmission
 from codeconvoy.schemas.job.waits import next_wait
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
 from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
 from codeconvoy.schemas.tasks import (
+    AddTestsWork,
     CheckWork,
     ImportWork,
     PlanWork,
@@ -25,6 +26,7 @@ from codeconvoy.schemas.tasks import (
     ReviewWork,
     RunWork,
     Task,
+    TrialWork,
 )
 from codeconvoy.workers.projection import job_fields as job_states
 from tests.support.job_world import JOB, JobWorld, spec
@@ -40,10 +42,12 @@ IN_ORDER = (
     TaskSpec(role="tester", path="a.py", kind=TaskKind.TEST, id="tests", needs=("first",)),
     TaskSpec(role="g1", path="c.py", needs=("tests",), priority=1),
 )
+ACCEPT = AcceptSpec(tester="tester", reviewers=("r1", "r2"), arbiter="human")
 SHAPES: list[dict[str, object]] = [
     {},
     {"tasks": IN_ORDER},
     {"tasks": SIDE_BY_SIDE, "files": ()},
+    {"accept": ACCEPT},
     {"planner": "planner"},
 ]
 SEEDS = st.integers(0, 2**32)
@@ -117,7 +121,12 @@ class RandomWorld(JobWorld):
         else:
             result = self.result(task) if self.random.random() < 0.98 else None
             changes = isinstance(result, Worked) and self.random.random() < 0.8
-            self.answer(task, result=result, changed=(task.path,) if changes else ())
+            if changes and (
+                isinstance(task.work, AddTestsWork) or (task.terms.hold and task.role != MERGE_ROLE)
+            ):
+                self.answer(task, AnswerKind.HELD, held=len(self.log))
+            else:
+                self.answer(task, result=result, changed=(task.path,) if changes else ())
 
     def result(self, task: Task) -> Result:
         likely = self.random.random() < 0.6
@@ -126,9 +135,9 @@ class RandomWorld(JobWorld):
                 return Imported(commit="c0ffee", files=tuple(dict.fromkeys(FILES + paths)))
             case PlanWork():
                 return Planned(tasks=(TaskSpec(role="g1", path="z.py"),))
-            case ReviewWork():
-                return Reviewed(approved=likely, lens="l", comments=("because",))
-            case RunWork():
+            case ReviewWork(held=held):
+                return Reviewed(approved=likely, lens="l", comments=("because",), held=held)
+            case RunWork() | TrialWork():
                 outcomes = ["passed", "passed", "failed", "regressed", "not_executed"]
                 return Tested(outcome=self.random.choice(outcomes))
             case CheckWork():
@@ -224,7 +233,13 @@ def test_random_runs_reach_every_status_of_a_task() -> None:
     reached = set()
     for seed in range(100):
         world = RandomWorld(
-            spec(tasks=IN_ORDER, human=HumanSpec(deadline_seconds=100), parallel=seed % 2), seed
+            spec(
+                tasks=IN_ORDER,
+                human=HumanSpec(deadline_seconds=100),
+                parallel=seed % 2,
+                accept=AcceptSpec() if seed % 5 else ACCEPT,
+            ),
+            seed,
         )
         for _ in range(40):
             world.happen()

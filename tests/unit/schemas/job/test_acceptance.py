@@ -8,7 +8,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.step import MAX_OVERTAKEN
 from codeconvoy.schemas.job.voting import awaits_vote
-from codeconvoy.schemas.job_facts import JobStatus, VoteCast
+from codeconvoy.schemas.job_facts import CommandSubmitted, JobStatus, Submission, VoteCast
 from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Reviewed, Tested
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReleaseWork, ReviewWork, TrialWork
@@ -51,9 +51,13 @@ class Review(JobWorld):
                 self.void(state.task, "it crashed")
 
 
+def cast(world: JobWorld, vote: VoteCast) -> None:
+    world.say(CommandSubmitted(submission=Submission(offset=len(world.log)), action=vote))
+
+
 def decide(world: JobWorld, approved: bool) -> str:
     (task_id,) = (task_id for task_id, state in world.state.tasks.items() if awaits_vote(state))
-    world.say(VoteCast(task_id=task_id, approved=approved, person="me", comment="my view"))
+    cast(world, VoteCast(task_id=task_id, approved=approved, person="me", comment="my view"))
     return task_id
 
 
@@ -146,9 +150,9 @@ def test_a_person_decides_once_and_only_on_the_version_that_they_saw() -> None:
     first = decide(world, False)
     assert "arbiter me rejected: my view" in world.one(EditWork)[1].feedback[-1]
     world.hold(EditWork)
-    world.say(VoteCast(task_id=world.one(ReviewWork)[0].task_id, approved=True, person="me"))
+    cast(world, VoteCast(task_id=world.one(ReviewWork)[0].task_id, approved=True, person="me"))
     world.vote(True, False)
-    world.say(VoteCast(task_id=first, approved=True, person="me"))
+    cast(world, VoteCast(task_id=first, approved=True, person="me"))
     assert world.doing() == []
     decide(world, True)
     assert world.one(ReleaseWork)[1].approval.approvers == ("a", "me")

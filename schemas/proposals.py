@@ -20,7 +20,7 @@ from codeconvoy.schemas.gate_records import (
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.merge_rules import needs_check
 from codeconvoy.schemas.results import Result
-from codeconvoy.schemas.votes import Approval, Held
+from codeconvoy.schemas.votes import Approval, HeldProposal
 
 IN_GIT = -1
 """In place of an offset: the content is not on the log, but in the repository."""
@@ -159,7 +159,7 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The offset of the queued record that the gate proposes again: with a stamp to land it, and without one
     because it no longer fits the head."""
     stamp: Stamp | None = None
-    extends: Held | None = None
+    extends: HeldProposal | None = None
     """The held proposal to which a tester has added tests. This one has the edits of both, and is held."""
     approval: Approval | None = None
     """The votes by which the job has accepted these edits."""

@@ -3,7 +3,7 @@
 import msgspec
 
 from codeconvoy.schemas.job_spec import TaskSpec
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 
 MAX_ANSWER_CHARS = 100_000
 """The length of a coding agent's final message that is kept."""
@@ -35,7 +35,7 @@ class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     approved: bool
     lens: str
     comments: tuple[str, ...] = ()
-    held: Held | None = None
+    held: HeldProposal | None = None
     """The proposal that the vote is about. It counts for no other."""
     person: str = ""
     """The voter's name, if the voter is a person."""

@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_spec import OnMove, StrategyOverride
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
-from codeconvoy.schemas.votes import Approval, Ballot, Held
+from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -32,7 +32,7 @@ class AddedTests(_Part, frozen=True, kw_only=True):
 
     round: int
     """The author's round. Its later drafts contain the tests already."""
-    held: Held
+    held: HeldProposal
     writes: tuple[str, ...]
     """Globs of the tests, which the author may write from now on."""
 
@@ -63,7 +63,7 @@ class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     since: int
     """The change that the job began on, which is the base of the reviewed diff."""
     lens: str = "correctness"
-    held: Held | None = None
+    held: HeldProposal | None = None
     ballots: tuple[Ballot, ...] = ()
     """The reviewers' split vote, if this is the arbiter's task."""
     prepare: str = ""
@@ -73,7 +73,7 @@ class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
 class AddTestsWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.AddTestsWork"):
     """Add tests to a held proposal."""
 
-    held: Held
+    held: HeldProposal
     writes: tuple[str, ...]
     """Globs of the files that a coding agent may write."""
     test_directory: str
@@ -84,8 +84,8 @@ class AddTestsWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="cod
 class TrialWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TrialWork"):
     """Run the job's check on a held proposal to which tests were added."""
 
-    held: Held
-    untested: Held
+    held: HeldProposal
+    untested: HeldProposal
     """The same proposal without those tests."""
     command: str
     prepare: str = ""

@@ -18,7 +18,7 @@ class _Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Base of the parts of a review: immutable, by keyword only."""
 
 
-class Held(_Part, frozen=True, kw_only=True):
+class HeldProposal(_Part, frozen=True, kw_only=True):
     """A proposal that waits for tests and reviews instead of landing."""
 
     proposal: int
@@ -48,7 +48,7 @@ class Ballot(_Part, frozen=True, kw_only=True):
 class Approval(_Part, frozen=True, kw_only=True):
     """The acceptance of a held proposal."""
 
-    held: Held
+    held: HeldProposal
     ballots: tuple[Ballot, ...] = ()
     round: int = 0
     """The round in which the author made the edits."""

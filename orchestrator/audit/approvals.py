@@ -9,7 +9,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Reviewed
 from codeconvoy.schemas.tasks import ReviewWork
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.projection.protocol import Change
 
 
@@ -53,7 +53,7 @@ def approval_faults(
                 yield f"{path} differs from the approved proposal"
 
 
-def _has_votes(job: JobState, accept: AcceptSpec, author: str, held: Held) -> bool:
+def _has_votes(job: JobState, accept: AcceptSpec, author: str, held: HeldProposal) -> bool:
     approvers = {
         (state.task.role, bool(state.task.work.ballots))
         for state in job.tasks.values()

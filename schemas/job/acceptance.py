@@ -28,7 +28,7 @@ from codeconvoy.schemas.tasks import (
     TrialWork,
     Work,
 )
-from codeconvoy.schemas.votes import Approval, Decision, Held, decide
+from codeconvoy.schemas.votes import Approval, Decision, HeldProposal, decide
 
 
 def on_held(step: Step, state: TaskState, answer: Answer) -> None:
@@ -37,7 +37,7 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
         former = EarlierProposal(proposal=answer.held)
         step.move(state, Happening.LANDED, result=Worked(is_test=True), former=former, reason="", troubles=())
         return
-    held = Held(proposal=answer.held, snapshot=answer.change)
+    held = HeldProposal(proposal=answer.held, snapshot=answer.change)
     acceptance = Acceptance(held=held, round=state.task.round)
     if (earlier := state.acceptance) is not None:  # the approval has not survived a merge
         acceptance = replace(acceptance, round=earlier.round)

@@ -24,7 +24,7 @@ from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.results import Imported, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
-from codeconvoy.schemas.votes import PERSON, Approval, Held
+from codeconvoy.schemas.votes import PERSON, Approval, HeldProposal
 
 GIT_ROLE = "git"
 RUNNER_ROLE = "runner"
@@ -158,7 +158,7 @@ class _State(msgspec.Struct, frozen=True, kw_only=True):
 class Acceptance(_State, frozen=True, kw_only=True):
     """The progress of a held proposal."""
 
-    held: Held
+    held: HeldProposal
     round: int
     """The round in which the author made the edits."""
     tasks: tuple[str, ...] = ()

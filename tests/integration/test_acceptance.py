@@ -116,14 +116,14 @@ def test_a_tester_cannot_change_the_code(place: Place) -> None:
 def test_the_arbiter_sees_the_votes_of_a_model_and_of_rules_on_any_kind_of_file(place: Place) -> None:
     work = task(
         author="git mv old.txt new.txt; chmod +x run.sh; printf '\\0\\377' > a.bin; ln -s run.sh link; "
-        "echo 'x = 1' > a.py; sed -i 's/a + a/a + c/' calc.py",
+        "echo 'x = 1' > a.py; sed -i 's/double/twice/' calc.py",
         judge="heard reviewer approved: fine && heard lint-reviewer rejected.*calc.py && vote true",
     )
     place.server.model = lambda asked: '{"approved": true, "comments": ["fine"]}'
     accept = {"tester": "stub", "reviewers": ["reviewer", "lint-reviewer"], "arbiter": "judge"}
     ended = place.fleet.run_job(place.job(work, accept=accept, budget={"usd": 5}))
     assert (ended["status"], ended["spent"]["calls"]) == ("succeeded", 1), ended["reason"]
-    for shown in ("rename to new.txt", "new mode 100755", "Binary files", "+    return a + c", "+# of "):
+    for shown in ("rename to new.txt", "new mode 100755", "Binary files", "+def twice", "+# of "):
         assert shown in place.server.asked[-1].prompt
     assert place.files(ended["branch"])["tests/convoy/test_calc.py"] == b"# of calc.py\n"
     assert reviewed_by(place) == [["reviewer", "judge"]]

@@ -16,7 +16,7 @@ from codeconvoy.schemas.job_spec import OnMove
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.tasks import AddTestsWork, PlanWork, ReviewWork, Task
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.contract import Agent, Context
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
@@ -91,7 +91,7 @@ class AgentTasks(Executor):
             self._calls.wasted(task.role, spent.used)
         raise AssertionError("the last try is not begun again")
 
-    async def _work_on_held(self, task: Task, held: Held) -> Proposed:
+    async def _work_on_held(self, task: Task, held: HeldProposal) -> Proposed:
         """Review a held proposal, or add tests to it. It never changes, so no file is watched."""
         proposals = HeldProposals(self._contexts.files, self._contexts.records)
         proposed = await proposals.read(task.workspace, held)

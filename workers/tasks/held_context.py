@@ -6,13 +6,15 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import AddTestsWork, Task, TestWork
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 
 
-async def held_context(proposals: HeldProposals, task: Task, held: Held, proposed: Proposed) -> Context:
+async def held_context(
+    proposals: HeldProposals, task: Task, held: HeldProposal, proposed: Proposed
+) -> Context:
     """Return the context of a reviewer or a tester. A tester gets the task to write one test file."""
     change, work = await proposals.change_of(task.workspace, proposed), task.work
     globs = work.writes if isinstance(work, AddTestsWork) else ()

@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.proposals import NOT_QUEUED, Edit, Proposed
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.schemas.votes import Approval, Held
+from codeconvoy.schemas.votes import Approval, HeldProposal
 from codeconvoy.workers.agents.contract import WholeChange
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.git.file_reader import FileReader
@@ -26,7 +26,7 @@ class HeldProposals:
     files: FileReader
     records: Records
 
-    async def read(self, workspace: str, held: Held) -> Proposed:
+    async def read(self, workspace: str, held: HeldProposal) -> Proposed:
         """Return a proposal with its edits relative to `held.snapshot`, so they show all that it overwrites.
 
         Raises:
@@ -94,7 +94,9 @@ def _compare(before: Sequence[SeenFile], after: Sequence[SeenFile]) -> WholeChan
     return WholeChange(tuple(before), tuple(after), diff.decode(errors="replace").replace("\0", "\\0"))
 
 
-def with_tests(proposed: Proposed, held: Held, tests: Sequence[Edit], usage: Usage | None) -> Proposed:
+def with_tests(
+    proposed: Proposed, held: HeldProposal, tests: Sequence[Edit], usage: Usage | None
+) -> Proposed:
     """Return one proposal of an author's edits and a tester's, which were made on top of them.
 
     Raises:

@@ -21,7 +21,7 @@ from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Task, TrialWork
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.checkouts.checkouts import file_change
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
@@ -141,7 +141,7 @@ class RunnerTasks(Executor):
         outcome, output = outcome_of(here, before), output_of(here)
         return Tested(outcome=outcome, detail=output, cause="" if outcome == "passed" else cause_in(output))
 
-    async def _tree_of(self, task: Task, held: Held) -> SnapshotTree:
+    async def _tree_of(self, task: Task, held: HeldProposal) -> SnapshotTree:
         if self._held is None:
             raise AgentError("this runner can't read held proposals")
         proposed = await self._held.read(task.workspace, held)

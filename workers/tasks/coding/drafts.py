@@ -14,7 +14,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import LeftOut, Proposed, StoredResult
 from codeconvoy.schemas.tasks import EditWork, Task
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.coding.messages import rebased_message
 from codeconvoy.workers.agents.coding.review_messages import tests_added_message
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected, mode_of
@@ -53,7 +53,7 @@ async def load_draft(tools: Tools, task: Task) -> StoredResult | None:
     return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
 
 
-async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: Held) -> StoredResult:
+async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: HeldProposal) -> StoredResult:
     """Return a draft with the edits of the tester's proposal, which contains the draft's own."""
     tested = await tools.held.read(task.workspace, held)
     rebased = await tools.checkouts.rebase(draft, task.workspace, held.snapshot)

@@ -11,7 +11,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.coding import review_messages
 from codeconvoy.workers.agents.coding.answer_file import AnswerFile
 from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed, no_change_message
@@ -106,7 +106,7 @@ def _differences(given: Collected, made: Collected) -> list[str]:
 
 
 @asynccontextmanager
-async def _open_held(runs: AgentRuns, held: Held) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
+async def _open_held(runs: AgentRuns, held: HeldProposal) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
     """Set up the agent with a held proposal as the uncommitted edits of its checkout."""
     tools, task = runs.tools, runs.task
     proposed = await tools.held.read(task.workspace, held)

@@ -12,7 +12,7 @@ from codeconvoy.schemas.job_facts import CommandSubmitted, JobStatus, Submission
 from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Reviewed, Tested
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReleaseWork, ReviewWork, TrialWork
-from codeconvoy.schemas.votes import Held
+from codeconvoy.schemas.votes import HeldProposal
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 
 TWO = ("a", "b")
@@ -99,7 +99,7 @@ def test_only_the_arbiter_sees_other_votes() -> None:
 
 def test_a_vote_on_another_proposal_does_not_count() -> None:
     world = Review(AcceptSpec(reviewers=("a",)))
-    vote = Reviewed(approved=True, lens="", held=Held(proposal=world.offset + 1, snapshot=0))
+    vote = Reviewed(approved=True, lens="", held=HeldProposal(proposal=world.offset + 1, snapshot=0))
     world.answer(world.one(ReviewWork)[0], result=vote)
     world.ends(JobStatus.FAILED, "not approved")
 

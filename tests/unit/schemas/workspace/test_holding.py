@@ -6,11 +6,11 @@ from msgspec.structs import replace
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Terms, Void
-from codeconvoy.schemas.votes import Approval, Held
+from codeconvoy.schemas.votes import Approval, HeldProposal
 from tests.support.workspaces import ProposalLog, edit, entry, proposed, record
 
 HOLD = Terms(hold=True)
-APPROVAL = Approval(held=Held(proposal=1, snapshot=0))
+APPROVAL = Approval(held=HeldProposal(proposal=1, snapshot=0))
 
 
 def test_a_held_proposal_changes_nothing_and_a_repeated_answer_names_it() -> None:

@@ -49,7 +49,16 @@ DONE = "The edit is done."
 
 def editor(asked: Asked) -> Said:
     """Do the next step, or report that all are done."""
-    wanted = "\n".join(_prompts(asked))
+    return perform(asked, prompts_in(asked))
+
+
+def prompts_in(asked: Asked) -> str:
+    """Return all messages to the agent."""
+    return "\n".join(_prompts(asked))
+
+
+def perform(asked: Asked, wanted: str) -> Said:
+    """Do the next step of a script."""
     if not _tools(asked):
         return Said(_in_words(asked, wanted))
     steps = [call for found in _STEP.finditer(wanted) for call in _calls(asked, found)]

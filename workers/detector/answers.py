@@ -15,6 +15,7 @@ from codeconvoy.schemas.job_facts import (
     RoundAnswered,
 )
 from codeconvoy.schemas.proposals import NOT_QUEUED, Close, ProposalRecord, Proposed, WorkspaceOpened
+from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
 
@@ -103,6 +104,9 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
         answered = msgspec.structs.replace(answered, proposal=conflict.proposal)
     if isinstance(proposed, CheckFailed) and answer.check_output:
         answered = msgspec.structs.replace(answered, proposal=proposed.proposal)
+    if has_landed and isinstance(proposed, Proposed) and isinstance(proposed.result, Asked):
+        # If the first answer was lost, a repetition without the question would make the task count as done.
+        answered = msgspec.structs.replace(answered, result=proposed.result)
     if verdict.is_repeat or not isinstance(proposed, Proposed):
         return answered
     own = offset if proposed.dequeues == NOT_QUEUED else proposed.dequeues

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import msgspec
 import pytest
+from typing_extensions import override
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Strategy
@@ -18,12 +19,15 @@ from codeconvoy.schemas.job.step import Dispatch, Propose, Say
 from codeconvoy.schemas.job.waits import due_facts
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
+    CommandSubmitted,
     FactPayload,
     JobFact,
     JobFinished,
     JobStatus,
     JobSubmitted,
+    MessageSent,
     RoundAnswered,
+    Submission,
 )
 from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, Pipeline
 from codeconvoy.schemas.proposals import (
@@ -36,6 +40,7 @@ from codeconvoy.schemas.proposals import (
     Void,
 )
 from codeconvoy.schemas.results import (
+    Asked,
     Checked,
     Imported,
     Planned,
@@ -311,3 +316,41 @@ def test_every_job_ends_and_agrees_with_its_workspace(part: int) -> None:
             assert job.reason, f"seed {seed}"
             ends[job.status] += 1
     assert set(ends) == {status for status in JobStatus if status.ended}, "the runs must reach every end"
+
+
+class TalkingFleet(Fleet):
+    """The same, with a user who sends messages, and agents that ask."""
+
+    @override
+    def _wait(self) -> None:
+        super()._wait()
+        for name, job in self.jobs.items():
+            for task_id, state in job.tasks.items():
+                if self.random.random() < (0.3 if state.question else 0.01) and state.task.last_message < 3:
+                    sent = MessageSent(task_id=task_id, text=str(self.now), by="me")
+                    self._send(name, CommandSubmitted(submission=Submission(offset=self.now), action=sent))
+
+    @override
+    def _proposal(self, task: Task) -> Proposed:
+        proposed = super()._proposal(task)
+        if not isinstance(task.work, EditWork):
+            return proposed
+        if self.random.random() < 0.2:
+            asked = Asked(question="Which?", delivered=task.last_message)
+            return msgspec.structs.replace(proposed, edits=(), reads=(), result=asked)
+        return msgspec.structs.replace(proposed, result=Worked(delivered=task.last_message))
+
+
+def test_jobs_with_messages_and_questions_end_and_take_each_message_once() -> None:
+    answers = 0
+    for seed in range(150):
+        fleet = TalkingFleet(seed)
+        fleet.run()
+        assert set(fleet.landed.values()) <= {1}, seed
+        for job in fleet.jobs.values():
+            for state in job.tasks.values():
+                messages = [one for one in state.task.messages if one.by]
+                assert len({one.text for one in messages}) == len(messages) == len(state.commands), seed
+                assert job.status is not JobStatus.SUCCEEDED or not (state.question or job.addressed), seed
+                answers += sum(bool(one.question) for one in messages)
+    assert answers > 20

@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.jobs.job_file import check
 from codeconvoy.orchestrator.jobs.job_yaml import MAX_BYTES, as_spec
 from codeconvoy.orchestrator.jobs.submissions import MAX_KEY_BYTES, read_job
+from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role, RoleKind
@@ -114,7 +115,7 @@ def test_roles_can_run(block: Block, tmp_path: Path, monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize("block", blocks("json"), ids=str)
 def test_json_has_the_fields_of_its_kind(block: Block) -> None:
     for line in block.text.splitlines():
-        msgspec.json.decode(line, type=ANSWERS[block.page])
+        msgspec.json.decode(line, type=TaskCommand if '"command"' in line else ANSWERS[block.page])
 
 
 @pytest.mark.parametrize("block", blocks("python"), ids=str)

@@ -279,3 +279,19 @@ def test_an_answer_in_plain_text_runs_from_its_mark_to_the_limit():
     for line in (b"x" * 100_000, b"more"):
         progress = progress_after(progress, line, None)
     assert progress.answer.endswith("x\n[cut after 100,000 characters]")
+
+
+@pytest.mark.parametrize(
+    ("message", "question"),
+    [
+        ("I have read it.\n**QUESTION:** Which one?\n- a", "Which one?\n- a"),
+        ("## QUESTION\nWhich one?", "Which one?"),
+        ("ANSWER: The quiz has\nQUESTION: Why?", ""),
+        ("I renamed 'QUESTION: x'.\nQuestion: none", ""),
+    ],
+)
+def test_only_a_marked_question_counts(message: str, question: str) -> None:
+    plain = Progress()
+    for line in message.encode().splitlines():
+        plain = progress_after(plain, line, None)
+    assert Progress(summary=message).question == plain.question == question

@@ -21,6 +21,7 @@ from codeconvoy.workers.sandbox.namespaces import Namespaces
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from tests.support.checkout_world import CheckoutWorld, shell
+from tests.support.fleets import until
 from tests.support.git_repos import repository
 from tests.support.preparing import Project
 
@@ -202,4 +203,5 @@ def test_checks_share_a_layer_if_the_kernel_can_mount_it(tmp_path, monkeypatch, 
         project.world.edit({"d/a": f"{text}\n".encode()})
         output = project.check("stat -fc %T .; cat d/a b; git status -s; rm -r many", "echo prepared > b")
         assert output.split() == [kind, text, "prepared", "M", "b"]
-    assert len(list(project.world.cache.glob("checkouts/*/checkout"))) <= 1
+    kept, cache = int(kind == "overlayfs"), project.world.cache
+    until(lambda: len(list(cache.glob("checkouts/*/checkout"))) == kept, f"{kept} layers are left")

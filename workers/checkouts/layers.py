@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import threading
 import time
 import weakref
 from collections import defaultdict
@@ -44,7 +43,7 @@ class Layer:
             owner: the status of a file of the sandboxes' user.
         """
         scratch = ScratchDirectory(parent)
-        weakref.finalize(self, _remove, scratch)
+        weakref.finalize(self, scratch.remove_in_background)
         self.root = scratch.path
         """The directory to mount. It is laid out like the files of a sandbox."""
         self.path, self.files = self.root / CHECKOUT, files
@@ -67,14 +66,6 @@ class Layer:
             folder = waiting.pop()
             yield from (path for path in self.by_folder.get(folder, ()) if path not in excluded)
             waiting += (path for path in self._subfolders.get(folder, ()) if path not in excluded)
-
-
-def _remove(scratch: ScratchDirectory) -> None:
-    """Remove a layer without blocking the event loop. No thread can start while the process exits."""
-    if threading.main_thread().is_alive():
-        threading.Thread(target=scratch.remove, name="remove-layer", daemon=False).start()
-    else:
-        scratch.remove()
 
 
 class Layers:

@@ -39,6 +39,17 @@ class ScratchDirectory:
         finally:
             os.close(self._lock)
 
+    def remove_in_background(self) -> None:
+        """Leave the removal, and the lock, to a process that may outlive this one: a disk can be slow."""
+        try:
+            subprocess.run(
+                ("/bin/sh", "-c", 'rm -rf --one-file-system -- "$0" >/dev/null 2>&1 &', self.path),
+                pass_fds=(self._lock,),
+                start_new_session=True,
+            )
+        finally:
+            os.close(self._lock)
+
 
 def remove_tree(path: Path) -> None:
     """Remove a directory, however deep it is and whatever it holds, through no symlink.

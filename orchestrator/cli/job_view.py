@@ -185,7 +185,8 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
         yield f"begins at commit {after.imported.commit[:12]}{files}"
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
-    for task_id, state in after.tasks.items():
+    # Votes come before their effect on the author's task.
+    for task_id, state in sorted(after.tasks.items(), key=lambda item: not item[1].author):
         old = before.tasks.get(task_id) if before else None
         yield from _preflight_changes(old, state)
         yield from _task_changes(old, state)
@@ -361,6 +362,8 @@ def edits(before: Look | None, look: Look) -> Iterator[str]:
 def _activity_line(state: TaskState, activity: Activity) -> str:
     """What a coding agent does, in one line."""
     files = f"{len(activity.files)} file{'s' * (len(activity.files) != 1)} edited"
+    if state.author:  # the checkout has the author's edits from the start
+        files = f"{counted(len(activity.files), 'file')} in the change"
     tokens = f", {activity.tokens:,} tokens" if activity.tokens else ""
     spent = f", ${activity.cost_usd:.2f}" if activity.cost_usd else tokens
     step = f": {_short(activity.step)}" if activity.step else ""

@@ -25,7 +25,10 @@ PROGRAMS = {
         "review",
         '{approved: (.diff | contains("+TODO") | not), comments: ["saw \\(.others | length)"]}',
     ),
-    "stub": ("test", '{edits: [{path: .may_write[0], content: "# of \\(.file.path)\\n"}]}'),
+    "stub": (
+        "test",
+        '{edits: [{path: .may_write[0], content: "class T:\\n def test(_): pass # \\(.file.path)"}]}',
+    ),
 }
 
 
@@ -123,9 +126,9 @@ def test_the_arbiter_sees_the_votes_of_a_model_and_of_rules_on_any_kind_of_file(
     accept = {"tester": "stub", "reviewers": ["reviewer", "lint-reviewer"], "arbiter": "judge"}
     ended = place.fleet.run_job(place.job(work, accept=accept, budget={"usd": 5}))
     assert (ended["status"], ended["spent"]["calls"]) == ("succeeded", 1), ended["reason"]
-    for shown in ("rename to new.txt", "new mode 100755", "Binary files", "+def twice", "+# of "):
+    for shown in ("rename to new.txt", "new mode 100755", "Binary files", "+def twice", "+class T"):
         assert shown in place.server.asked[-1].prompt
-    assert place.files(ended["branch"])["tests/convoy/test_calc.py"] == b"# of calc.py\n"
+    assert place.files(ended["branch"])["tests/convoy/test_calc.py"].endswith(b"# calc.py")
     assert reviewed_by(place) == [["reviewer", "judge"]]
 
 

@@ -67,7 +67,9 @@ def interrupted_message(conflicts: Mapping[str, str], changes: Mapping[str, str]
 
 def follow_up_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
     """Introduce a round that begins because of the user's messages."""
-    return "\n\n".join((CONTINUED, *_news(conflicts, changes)))
+    return "\n\n".join(
+        ("The user has written to you. Your copy of the project is up to date.", *_news(conflicts, changes))
+    )
 
 
 def user_messages(sent: Sequence[UserMessage]) -> str:

@@ -9,7 +9,8 @@ unexport PYTHONDONTWRITEBYTECODE
 TOOLS := $(CURDIR)/build/tools
 export PATH := $(PATH):$(TOOLS)
 INSTALL := PYTHON="$(PYTHON)" TOOLS="$(TOOLS)" deploy/install-programs.sh
-TEST_PROGRAMS := bwrap git-lfs javac jq kcat mvn npm openssl prometheus redis-server ssh-keygen
+TEST_PROGRAMS := bwrap chromium etcd git-lfs gitea helm javac jq kcat kube-apiserver kube-controller-manager kubectl \
+	mvn npm openssl prometheus redis-server ssh-keygen
 KAFKA_LOCK := orchestrator/local/kafka.lock
 PACKAGES := schemas workers orchestrator
 COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no-emit-find-links \

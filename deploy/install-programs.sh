@@ -13,6 +13,16 @@ declare -A PACKAGES=(
     [venv]="python3-venv python3 python"
 )
 
+# Debian has none of these, or none that fit together. They go from conda-forge into TOOLS, without root.
+declare -A CONDA_PACKAGES=(
+    [etcd]="etcd=3.4"
+    [gitea]="gitea=1.25"
+    [helm]="kubernetes-helm=4.2"
+    [kube-apiserver]="kubernetes-server=1.34"
+    [kube-controller-manager]="kubernetes-server=1.34"
+    [kubectl]="kubernetes-client=1.34"
+)
+
 has() {
     case $1 in
     venv) "${PYTHON:-python3}" -c 'import venv, ensurepip' ;;
@@ -35,16 +45,30 @@ unpack_bubblewrap() (
         mv unpacked/usr/bin/bwrap . && rm -r unpacked bubblewrap_*.deb
 ) >/dev/null 2>&1
 
-missing=()
+# Only the programs are linked: their environment also has a git and an openssl, which must not hide the system's.
+install_from_conda() {
+    local conda program packages=()
+    conda=$(command -v micromamba || command -v mamba || command -v conda) ||
+        fail "Missing: $*. Install micromamba, mamba or conda to get them from conda-forge, and run make again."
+    for program in "${!CONDA_PACKAGES[@]}"; do packages+=("${CONDA_PACKAGES[$program]}"); done
+    echo "Installing from conda-forge into $TOOLS: $*."
+    "$conda" create --quiet --yes --prefix "$TOOLS/conda" --override-channels --channel conda-forge "${packages[@]}"
+    for program; do ln -sf "conda/bin/$program" "$TOOLS/$program"; done
+}
+
+missing=() from_conda=()
 for program; do
     if has "$program"; then
         continue
+    elif [ -n "${CONDA_PACKAGES[$program]:-}" ]; then
+        from_conda+=("$program")
     elif [ "$program" = bwrap ] && ! is_root && unpack_bubblewrap; then
         echo "Unpacked bubblewrap into $TOOLS"
     else
         missing+=("$program")
     fi
 done
+((${#from_conda[@]} == 0)) || install_from_conda "${from_conda[@]}"
 ((${#missing[@]})) || exit 0
 
 if has apt-get; then

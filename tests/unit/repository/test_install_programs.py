@@ -46,3 +46,26 @@ def test_without_consent_the_command_is_only_printed(tmp_path, answer):
     done = install(tmp_path, 1000, answer)
     assert done.returncode == 1 and "openssh-client" in done.stderr
     assert not (tmp_path / "called").exists()
+
+
+def install_gitea(directory):
+    environment = {"PATH": str(directory), "TOOLS": str(directory)}
+    argv = [shutil.which("bash"), SCRIPT, "gitea"]
+    return subprocess.run(argv, cwd=directory, env=environment, capture_output=True, text=True)
+
+
+def test_programs_that_debian_lacks_come_from_conda_forge_once(tmp_path):
+    (tmp_path / "ln").symlink_to(shutil.which("ln"))
+    (tmp_path / "conda/bin").mkdir(parents=True)
+    (tmp_path / "mamba").write_text(
+        f'#!/bin/sh\necho "$@" >> called; {shutil.which("cp")} mamba conda/bin/gitea\n'
+    )
+    (tmp_path / "mamba").chmod(0o755)
+    assert install_gitea(tmp_path).returncode == install_gitea(tmp_path).returncode == 0
+    [call] = (tmp_path / "called").read_text().splitlines()
+    assert "--override-channels --channel conda-forge" in call and "gitea=" in call
+
+
+def test_without_conda_the_remedy_is_printed(tmp_path):
+    done = install_gitea(tmp_path)
+    assert done.returncode == 1 and "Missing: gitea. Install micromamba" in done.stderr

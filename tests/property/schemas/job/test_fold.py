@@ -16,10 +16,21 @@ from codeconvoy.schemas.job.step import AnswerSubmission
 from codeconvoy.schemas.job.waits import next_wait
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
-from codeconvoy.schemas.results import Checked, Imported, Planned, Published, Result, Reviewed, Tested, Worked
+from codeconvoy.schemas.results import (
+    Asked,
+    Checked,
+    Imported,
+    Planned,
+    Published,
+    Result,
+    Reviewed,
+    Tested,
+    Worked,
+)
 from codeconvoy.schemas.tasks import (
     AddTestsWork,
     CheckWork,
+    EditWork,
     ImportWork,
     PlanWork,
     PublishWork,
@@ -67,7 +78,7 @@ def specs(draw: st.DrawFn) -> JobSpec:
         check=draw(st.sampled_from(["", "make test"])),
         parallel=draw(st.integers(0, 2)),
         max_rounds=draw(st.integers(1, 3)),
-        human=HumanSpec(deadline_seconds=100, default=default),
+        human=HumanSpec(deadline_seconds=100, default=default, wait_for_answers=draw(st.booleans())),
         deadline_seconds=draw(st.sampled_from([100_000, 25])),
         **draw(st.sampled_from(SHAPES)),
     )
@@ -133,6 +144,10 @@ class RandomWorld(JobWorld):
         match task.work:
             case ImportWork(paths=paths):
                 return Imported(commit="c0ffee", files=tuple(dict.fromkeys(FILES + paths)))
+            case EditWork() if self.random.random() < 0.1:
+                return Asked(question="which?", delivered=task.last_message)
+            case EditWork():
+                return Worked(delivered=task.last_message)
             case PlanWork():
                 return Planned(tasks=(TaskSpec(role="g1", path="z.py"),))
             case ReviewWork(held=held):

@@ -14,7 +14,7 @@ from codeconvoy.schemas.topics import file_key
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class WorkRules:
     """How one kind of work is dispatched, stored and retried."""
 
     result: type[results.Result]
@@ -45,23 +45,25 @@ class Kind:
     deadline nor the answer of its round stops it."""
 
 
-_KINDS: Mapping[type[tasks.Work], Kind] = {
-    tasks.EditWork: Kind(results.Worked, is_stored=True, is_authored=True),
-    tasks.TestWork: Kind(results.Worked, is_stored=True, is_authored=True),
-    tasks.ReviewWork: Kind(results.Reviewed, is_stored=True, is_judgement=True),
-    tasks.AddTestsWork: Kind(results.Worked, is_stored=True),
-    tasks.TrialWork: Kind(results.Tested, RUNNER_ROLE, is_stored=True),
-    tasks.ReleaseWork: Kind(results.Worked, MERGE_ROLE),
-    tasks.PlanWork: Kind(results.Planned, is_stored=True, is_essential=True),
-    tasks.RunWork: Kind(results.Tested, RUNNER_ROLE, is_stored=True, is_judgement=True),
-    tasks.CheckWork: Kind(
+_KINDS: Mapping[type[tasks.Work], WorkRules] = {
+    tasks.EditWork: WorkRules(results.Worked, is_stored=True, is_authored=True),
+    tasks.TestWork: WorkRules(results.Worked, is_stored=True, is_authored=True),
+    tasks.ReviewWork: WorkRules(results.Reviewed, is_stored=True, is_judgement=True),
+    tasks.AddTestsWork: WorkRules(results.Worked, is_stored=True),
+    tasks.TrialWork: WorkRules(results.Tested, RUNNER_ROLE, is_stored=True),
+    tasks.ReleaseWork: WorkRules(results.Worked, MERGE_ROLE),
+    tasks.PlanWork: WorkRules(results.Planned, is_stored=True, is_essential=True),
+    tasks.RunWork: WorkRules(results.Tested, RUNNER_ROLE, is_stored=True, is_judgement=True),
+    tasks.CheckWork: WorkRules(
         results.Checked, RUNNER_ROLE, is_stored=True, is_essential=True, follows_close=True
     ),
-    tasks.MergeWork: Kind(results.Worked, MERGE_ROLE, continues_round=True, failure=Unmerged),
-    tasks.GateWork: Kind(results.Worked, RUNNER_ROLE, continues_round=True, failure=None, is_shared=True),
-    tasks.ImportWork: Kind(results.Imported, GIT_ROLE, is_essential=True),
-    tasks.RevertWork: Kind(results.Worked, GIT_ROLE, extra_rounds=3),
-    tasks.PublishWork: Kind(
+    tasks.MergeWork: WorkRules(results.Worked, MERGE_ROLE, continues_round=True, failure=Unmerged),
+    tasks.GateWork: WorkRules(
+        results.Worked, RUNNER_ROLE, continues_round=True, failure=None, is_shared=True
+    ),
+    tasks.ImportWork: WorkRules(results.Imported, GIT_ROLE, is_essential=True),
+    tasks.RevertWork: WorkRules(results.Worked, GIT_ROLE, extra_rounds=3),
+    tasks.PublishWork: WorkRules(
         results.Published,
         GIT_ROLE,
         follows_close=True,
@@ -72,7 +74,7 @@ _KINDS: Mapping[type[tasks.Work], Kind] = {
 }
 
 
-def kind_of(work: tasks.Work) -> Kind:
+def kind_of(work: tasks.Work) -> WorkRules:
     """Return the row of some work, adjusted for its variant."""
     kind = _KINDS[type(work)]
     match work:

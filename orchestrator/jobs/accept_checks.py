@@ -22,7 +22,9 @@ def accept_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInp
         if name in accept.reviewers[:i]:
             yield BadInput(field, f"{name!r} is listed twice", "For a second vote, declare a second role")
     if not 0 <= accept.quorum <= count:
-        remedy = f"Use 1 to {count}, or name more reviewers" if count else "Name reviewers, or leave it out"
+        remedy = (
+            f"Use at most {count}, or name more reviewers" if count else "Name reviewers, or leave it out"
+        )
         yield BadInput("accept.quorum", f"{accept.quorum} of {count} reviewers", remedy)
     if accept.arbiter not in ("", PERSON):
         yield from _role(accept.arbiter, "accept.arbiter", RoleKind.REVIEW, roles)

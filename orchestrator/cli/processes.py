@@ -28,10 +28,10 @@ from codeconvoy.orchestrator.fleet.telemetry import Traced
 from codeconvoy.orchestrator.processes.access import prepare_topics
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.processes.components import ComponentMaker, run_all
-from codeconvoy.orchestrator.processes.drain import begin_drain
+from codeconvoy.orchestrator.processes.drain import begin_drain, begin_graceful_drain
 from codeconvoy.orchestrator.processes.host import Host
 from codeconvoy.orchestrator.processes.status_server import StatusServer
-from codeconvoy.orchestrator.processes.stop_signals import on_signals
+from codeconvoy.orchestrator.processes.stop_signals import handling_signals
 
 NO_METRICS = -1
 THREADS = 6
@@ -145,6 +145,8 @@ def run_process(
 ) -> None:
     """Run components in one process until SIGTERM or SIGINT, then drain them.
 
+    After SIGTERM, running tasks get the grace period. After SIGINT they get a few seconds at most.
+
     Args:
         wanted: the kind and the role of each component.
         instance: the name of the process; None: host and process id.
@@ -163,12 +165,17 @@ def run_process(
     name = instance or f"{socket.gethostname()}-{os.getpid()}"
 
     async def run() -> None:
-        stop = asyncio.Event()
-        drain = partial(begin_drain, stop)
+        stop, hurry = asyncio.Event(), asyncio.Event()
+        drain = partial(begin_graceful_drain, stop, settings.grace_seconds)
+
+        def drain_quickly() -> None:
+            hurry.set()
+            begin_drain(stop)
+
         if supervised:
-            call_at_end_of_input(asyncio.get_running_loop(), drain)
-        with on_signals(drain, signal.SIGTERM, signal.SIGINT):
-            await _serve(settings, wanted, name, port, stop)
+            call_at_end_of_input(asyncio.get_running_loop(), drain_quickly)
+        with handling_signals({signal.SIGTERM: drain, signal.SIGINT: drain_quickly}):
+            await _serve(settings, wanted, name, port, stop, hurry)
 
     try:
         asyncio.run(run())
@@ -177,7 +184,12 @@ def run_process(
 
 
 async def _serve(
-    settings: Settings, wanted: Sequence[tuple[str, str]], name: str, port: int, stop: asyncio.Event
+    settings: Settings,
+    wanted: Sequence[tuple[str, str]],
+    name: str,
+    port: int,
+    stop: asyncio.Event,
+    hurry: asyncio.Event,
 ) -> None:
     """Run the components, and serve the status of the process, until they have drained."""
     title = ", ".join(f"{kind} {role}".strip() for kind, role in wanted)
@@ -188,7 +200,7 @@ async def _serve(
         registry = CollectorRegistry()
         ProcessCollector(registry=registry)
         PlatformCollector(registry=registry)
-        maker = ComponentMaker(fleet, name, registry)
+        maker = ComponentMaker(fleet, name, registry, settings.grace_seconds, hurry)
         components = [maker.make(kind, role) for kind, role in wanted]
         await prepare_topics(fleet, [role or kind for kind, role in wanted])
         host = Host(components, fleet.redact)
@@ -199,8 +211,19 @@ async def _serve(
             logger.info("metrics and health at http://%s:%d", settings.metrics_host, server.port)
         logger.info("%s runs as %s", title, name)
         has_workers = any(kind == WORKER for kind, _ in wanted)
+
+        async def run_host(drained: asyncio.Event) -> None:
+            await host.run(stop)
+
+        async def listen(drained: asyncio.Event) -> None:
+            # Tasks need the change feed during their grace period, too.
+            try:
+                await maker.listen(drained)
+            finally:
+                stop.set()
+
         try:
-            await run_all([host.run, maker.listen] if has_workers else [host.run], stop)
+            await run_all([run_host, listen] if has_workers else [run_host], asyncio.Event())
         finally:
             if server is not None:
                 server.close()

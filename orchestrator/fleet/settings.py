@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
+from codeconvoy.workers.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
@@ -27,6 +28,7 @@ ENV_PREFIX = "CONVOY_"
 DATA_NAME = ".convoy"
 PREFIX_PATTERN = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}"
 MAX_PARTITIONS = 1_000
+MAX_GRACE_SECONDS = 7 * 24 * 3_600
 MAX_KEEP_SECONDS = 10 * 366 * 24 * 3_600
 MAX_KEEP_MEGABYTES = 1_000_000
 
@@ -187,6 +189,8 @@ class Settings(BaseSettings):
     """For Gemini CLI."""
     gate_checks: Annotated[int, Field(ge=1, le=64)] = 1
     """Checks that a runner starts side by side for the gate of one workspace."""
+    grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS
+    """How long a worker lets its running agents finish after SIGTERM, before it hands over the rest."""
 
     @property
     def identity(self) -> IdentitySettings:

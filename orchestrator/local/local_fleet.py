@@ -33,6 +33,7 @@ from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.projection.job_projector import JOBS
 from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
@@ -134,6 +135,8 @@ def child_environment(
         "CONVOY_PREFIX": connection.prefix,
         "CONVOY_PARTITIONS": str(connection.partitions),
         "CONVOY_METRICS_HOST": "127.0.0.1",
+        # The whole fleet stops, and its user waits for that.
+        "CONVOY_GRACE_SECONDS": str(min(settings.grace_seconds, GRACE_SECONDS)),
     }
 
 

@@ -36,8 +36,9 @@ from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.crash_counts import RedisAttempts
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Observer
 from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.engine.handler import Handler, PoolLimits
+from codeconvoy.workers.engine.handler import GRACE_SECONDS, Handler, PoolLimits
 from codeconvoy.workers.engine.health import Health
+from codeconvoy.workers.engine.leases import RedisLeases
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.engine.pool_engine import PoolEngine
 from codeconvoy.workers.llm.metrics import ModelMetrics
@@ -91,7 +92,16 @@ class Component:
 class ComponentMaker:
     """Makes the components of one process, which share its metrics and what listens to the change feed."""
 
-    def __init__(self, fleet: Fleet, instance: str, registry: CollectorRegistry) -> None:
+    def __init__(
+        self,
+        fleet: Fleet,
+        instance: str,
+        registry: CollectorRegistry,
+        grace_seconds: float = GRACE_SECONDS,
+        hurry: asyncio.Event | None = None,
+    ) -> None:
+        """Workers that stop give their running tasks `grace_seconds`, or only a few once `hurry` is set."""
+        self._grace_seconds, self._hurry = grace_seconds, hurry
         self._fleet, self._instance, self._registry = fleet, instance, registry
         self._families = Families(registry)
         self._waiters = ChangeWaiters()
@@ -190,10 +200,11 @@ class ComponentMaker:
     def _pool(self, role: str, handler: Callable[[], Handler], slots: int, health: Health) -> Engine:
         fleet, context = self._fleet, self._context(role, f"worker.{role}", health)
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
-        topic, limits = fleet.topics.tasks(role), PoolLimits(slots=slots)
+        leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
+        topic, limits = fleet.topics.tasks(role), PoolLimits(slots=slots, grace_seconds=self._grace_seconds)
 
         def make() -> PoolEngine:
-            return PoolEngine(handler(), context, topic, attempts, limits, fleet.redact)
+            return PoolEngine(handler(), context, topic, attempts, limits, fleet.redact, leases, self._hurry)
 
         return partial(_restarting, role, make, health, fleet.redact)
 

@@ -9,6 +9,8 @@ import logging
 from collections.abc import Iterator
 from types import CoroutineType
 
+from codeconvoy.workers.engine.handler import GRACE_SECONDS
+
 SLOW_SECONDS = 15.0
 """After so long in a drain the process says what it waits for."""
 LONGEST_SECONDS = 60.0
@@ -25,6 +27,12 @@ def begin_drain(stop: asyncio.Event, slow: float = SLOW_SECONDS, longest: float 
     asyncio.get_running_loop().call_later(slow, _tell_what_is_left, slow)
     # A thread that needs neither a turn of the event loop nor Python's lock.
     faulthandler.dump_traceback_later(longest, exit=True)
+
+
+def begin_graceful_drain(stop: asyncio.Event, grace_seconds: float) -> None:
+    """Begin a drain whose limits are extended by a grace period that is longer than the default."""
+    more = max(0.0, grace_seconds - GRACE_SECONDS)
+    begin_drain(stop, SLOW_SECONDS + more, LONGEST_SECONDS + more)
 
 
 def _tell_what_is_left(seconds: float) -> None:

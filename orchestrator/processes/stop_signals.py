@@ -4,16 +4,21 @@ that went."""
 import asyncio
 import signal
 import socket
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from types import FrameType
 
 _UNWINDING = (signal.SIGTERM, signal.SIGHUP)
 
 
+def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> AbstractContextManager[None]:
+    """Handle all of these signals by the same call. See `handling_signals`."""
+    return handling_signals(dict.fromkeys(numbers, call))
+
+
 @contextmanager
-def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> Iterator[None]:
-    """On the event loop: call it at each of these signals. If one came, they are ignored after the block.
+def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None]:
+    """On the event loop: make the call of each signal. If one came, they are ignored after the block.
 
     Not by `loop.add_signal_handler`: when its loop closes, the next signal kills a process that has drained.
     """
@@ -26,14 +31,15 @@ def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> Iterator
         is_told = True
 
     def hear() -> None:
-        for _ in read.recv(4096):
-            call()
+        for number in read.recv(4096):
+            if number in calls:
+                calls[number]()
 
     with written, read:
         written.setblocking(False)
         loop.add_reader(read, hear)
         signal.set_wakeup_fd(written.fileno(), warn_on_full_buffer=False)
-        before = {number: signal.signal(number, note) for number in numbers}
+        before = {number: signal.signal(number, note) for number in calls}
         try:
             yield
         finally:

@@ -2,7 +2,7 @@
 
 A call counts only where its process has a claim: the broker holds it for the owner of the partition.
 A process that was paused or put out of its group may go on for a while; that does no harm, since
-nothing of it is committed, as other checks see.
+nothing of it is committed, as other checks see. A call that goes on under a lease keeps its claim.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from codeconvoy.schemas.errors import Undecodable
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.engine.handler import AWAY, Handler
 from tests.simulation.process import SimProcess
-from tests.simulation.services import WatchedBroker
+from tests.simulation.services import Notes, WatchedBroker
 
 CLINGS = 0.5
 """Share of cancelled calls that go on to their end."""
@@ -49,6 +49,10 @@ class Run:
     """How often the partition had changed hands when it began."""
     start: int
     """Ticks, as the broker counts them."""
+    broken: int
+    """How often a lease of its key had been broken when it began."""
+    claims: int
+    """How often its key had been leased when it began."""
     task: "asyncio.Task[Any] | None" = field(default_factory=asyncio.current_task)
     """Which writes the outputs afterwards."""
     end: int = -1
@@ -96,6 +100,8 @@ class Deliveries:
             self.broker.given_up[held],
             self.broker.lost[held],
             self.broker.tick(),
+            engine.notes.broken[record.partition, record.key],
+            engine.notes.claims[record.partition, record.key],
         )
         others = self._open[engine.process.kind, record.partition, record.key]
         for part in (self._one_at_a_time, self._in_order, self._nothing_twice, self._slots):
@@ -121,7 +127,8 @@ class Deliveries:
 
     def _one_at_a_time(self, run: Run, others: Sequence[Run]) -> Iterator[str]:
         """No two tasks of a key run at once. Whoever owns a partition may begin while a process that
-        lost it does not know yet, or while work that was cancelled is still ending elsewhere."""
+        lost it does not know yet, while work that was cancelled is still ending elsewhere, or if a lease
+        has expired or was lost."""
         for other in others:
             process = other.engine.process
             if process is run.engine.process:
@@ -130,6 +137,7 @@ class Deliveries:
                 run.is_claimed
                 and other.is_claimed
                 and not (process.dead or other.is_cancelled or self._is_lost(other))
+                and run.broken == other.broken
             ):
                 yield f"{other} and {run} ran at once"
 
@@ -166,6 +174,8 @@ class Deliveries:
             return True
         if self.broker.given_up[before.engine.group, before.record.at] == before.given_up:
             return False
+        if before.engine.notes.claims[before.record.partition, before.record.key] > before.claims:
+            return True  # it was leased, and only the owner of a partition can commit it
         # Given up in good order: what has ended is written and committed first, if that can be done at all.
         clients = before.engine.producer, before.engine.process.instance
         has_failed = any(self.broker.failed_at.get(client, -1) > before.end for client in clients)
@@ -187,10 +197,17 @@ class RecordingHandler:
     can't: then its outcome comes late, and comes nevertheless."""
 
     def __init__(
-        self, deliveries: Deliveries, process: SimProcess, group: str, slots: int, inner: Handler
+        self,
+        deliveries: Deliveries,
+        process: SimProcess,
+        group: str,
+        slots: int,
+        inner: Handler,
+        notes: Notes,
     ) -> None:
         self._deliveries, self._inner = deliveries, inner
         self.process, self.group, self.slots = process, group, slots
+        self.notes = notes
         self.producer = f"{group}.{process.instance}"
         self.ended: set[tuple[int, int, int, int]] = set()
         """Partition and offset of what has its result, and how often the partition had changed hands

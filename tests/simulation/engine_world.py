@@ -70,6 +70,7 @@ class EngineWorld(World):
                 poll_seconds=0.5,
                 idle_poll_seconds=5.0,
                 drain_seconds=random.choice((0.5, 5.0)),
+                grace_seconds=random.choice((0.5, 10.0)),
                 retry_seconds=self.plan.retry_seconds,
                 retry_limit_seconds=max(4.0, self.plan.retry_seconds),
                 deaths=DEATHS,

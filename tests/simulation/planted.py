@@ -111,6 +111,15 @@ class NoTombstone(PoolEngine):
                 self._lanes.ended(lane, lane.task)
 
 
+class LeasesIgnored(PoolEngine):
+    """Begins a key whose task an earlier owner still runs."""
+
+    def _start_freed(self) -> None:
+        for assignment in self._assigned.values():
+            assignment.leased = None if assignment.leased is None else frozenset()
+        super()._start_freed()
+
+
 class GapCommitted(PoolEngine):
     """Commits over a task that is not done."""
 
@@ -267,6 +276,7 @@ PLANTED: Mapping[str, Bug] = {
     "waits forgotten": Bug(Engines(fold=LostWaits), [NEVER]),
     "unknown schema skipped by a fold": Bug(Engines(fold=FoldSkipsUnknown), [WENT_ON]),
     "forgotten tombstone": Bug(Engines(pool=NoTombstone), ["_one_at_a_time"]),
+    "leases ignored": Bug(Engines(pool=LeasesIgnored), ["_one_at_a_time"]),
     "gap committed": Bug(Engines(pool=GapCommitted), ["_effects"]),
     "done offsets forgotten": Bug(Engines(pool=MapForgotten), ["_nothing_twice", "_effects"]),
     "commit before produce": Bug(Engines(pool=CommitFirst), ["_effects"]),

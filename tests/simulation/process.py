@@ -6,7 +6,7 @@ it left open is noticed by the broker only after a while.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from random import Random
@@ -15,6 +15,7 @@ from typing import Any
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
 from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.engine.crash_counts import At, Attempt, Attempts
+from codeconvoy.workers.engine.leases import Lease, Leases
 from codeconvoy.workers.store.partition_state import Loaded, MemoryStore, StateStore, Write
 from tests.simulation.services import Notes
 
@@ -147,6 +148,10 @@ class SimProcess:
         """The notes of begun tasks as this process sees them."""
         return SimAttempts(self, notes)
 
+    def leases(self, notes: Notes) -> Leases:
+        """The leases as this process sees them."""
+        return SimLeases(self, notes)
+
 
 class Connection:
     """What one process has to a store: it fails before the store has done something, or after."""
@@ -253,3 +258,49 @@ class SimAttempts:
         except Unavailable:
             self._process.begins -= places
             raise
+
+
+class SimLeases:
+    """The leases at the other end of a connection of one process."""
+
+    def __init__(self, process: SimProcess, notes: Notes) -> None:
+        self._process, self._notes = process, notes
+        self._to = Connection(process, "leases")
+
+    async def take(self, partition: int, owner: str) -> Mapping[str, Lease]:
+        await self._to.before("take")
+        found, notes = await self._notes.leases.take(partition, owner), self._notes
+        notes.broken.update(
+            at for at, is_stored in notes.stored.items() if at[0] == partition and not is_stored
+        )
+        await self._to.after("take")
+        return found
+
+    async def read(self, partition: int, keys: Collection[str]) -> Mapping[str, Lease]:
+        await self._to.before("read")
+        found = await self._notes.leases.read(partition, keys)
+        await self._to.after("read")
+        return found
+
+    async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
+        await self._to.before("claim")
+        if is_granted := await self._notes.leases.claim(partition, holder, keys, if_owner):
+            self._notes.stored |= {(partition, key): True for key in keys}
+            self._notes.claims.update((partition, key) for key in keys)
+        await self._to.after("claim")
+        return is_granted
+
+    async def renew(self, partition: int, holder: str, keys: Collection[str]) -> Collection[str]:
+        await self._to.before("renew")
+        lost = await self._notes.leases.renew(partition, holder, keys)
+        self._notes.stored |= {(partition, key): True for key in keys if key not in lost}
+        await self._to.after("renew")
+        return lost
+
+    async def release(self, partition: int, holder: str, keys: Collection[str]) -> None:
+        await self._to.before("release")
+        await self._notes.leases.release(partition, holder, keys)
+        for key in keys:
+            self._notes.stored.pop((partition, key), None)
+            self._notes.broken[partition, key] += not holder.startswith(f"{self._process.instance}/")
+        await self._to.after("release")

@@ -13,6 +13,7 @@ from codeconvoy.workers.bus.memory.broker import ConsumerGroup, LogEntry, Memory
 from codeconvoy.workers.bus.protocol import Committed, Outgoing, Record, TopicPartition
 from codeconvoy.workers.engine.crash_counts import MemoryAttempts
 from codeconvoy.workers.engine.done_offsets import decode
+from codeconvoy.workers.engine.leases import MemoryLeases
 from codeconvoy.workers.store.partition_state import MemoryStore
 
 Held = tuple[str, TopicPartition]
@@ -117,11 +118,18 @@ class SimState(MemoryStore):
 
 
 class Notes:
-    """Which tasks were begun; can be lost."""
+    """Which tasks were begun, and which are leased; can be lost."""
 
     def __init__(self) -> None:
-        self.kept = MemoryAttempts()
+        self.kept, self.leases = MemoryAttempts(), MemoryLeases()
+        self.stored: dict[tuple[int, str], bool] = {}
+        """For each partition and key under a lease, whether the store has that."""
+        self.claims: Counter[tuple[int, str]] = Counter()
+        """How often a partition's key was leased."""
+        self.broken: Counter[tuple[int, str]] = Counter()
+        """How often such a lease has expired, or was missing when a new owner looked for it."""
 
     def lose(self) -> None:
         """Forget everything."""
-        self.kept = MemoryAttempts()
+        self.kept, self.leases = MemoryAttempts(), MemoryLeases()
+        self.stored = dict.fromkeys(self.stored, False)

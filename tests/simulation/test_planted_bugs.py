@@ -22,6 +22,7 @@ FOUND_AT: Mapping[str, int] = {
     "waits forgotten": 4,
     "unknown schema skipped by a fold": 1,
     "forgotten tombstone": 40,
+    "leases ignored": 0,
     "gap committed": 2,
     "done offsets forgotten": 2,
     "commit before produce": 4,

@@ -314,9 +314,11 @@ class World(ABC):
     def pool(self, process: SimProcess, handler: Handler, limits: PoolLimits) -> Engine:
         """The pool engine of a process: the kind of the process is its role."""
         context = self._context(process, process.kind, f"worker.{process.kind}")
-        attempts = process.attempts(self.notes.setdefault(process.kind, Notes()))
-        recording = RecordingHandler(self.deliveries, process, context.group, limits.slots, handler)
-        return self.engines.pool(recording, context, self.topics.tasks(process.kind), attempts, limits)
+        notes, topic = self.notes.setdefault(process.kind, Notes()), self.topics.tasks(process.kind)
+        recording = RecordingHandler(self.deliveries, process, context.group, limits.slots, handler, notes)
+        return self.engines.pool(
+            recording, context, topic, process.attempts(notes), limits, leases=process.leases(notes)
+        )
 
     def _context(self, process: SimProcess, name: str, group: str) -> EngineContext:
         return EngineContext(

@@ -7,6 +7,7 @@ from typing import Protocol
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 
+GRACE_SECONDS = 5.0
 AWAY = (Unavailable, BusError)
 """What a handler raises where something that every task needs is away: no fault of the task."""
 
@@ -54,7 +55,7 @@ class PoolLimits:
     beat_seconds: float = 0.1
     """Between two commits of offsets."""
     drain_seconds: float = 5.0
-    """How long tasks in flight may take to end when their partition is taken away, or at the end."""
+    """How long tasks in flight may take to end if their partition is taken away and they get no lease."""
     deaths: int = 3
     """Processes that may die of a task, while it runs alone, before it is given up."""
     stale_seconds: float = 4.0
@@ -65,3 +66,11 @@ class PoolLimits:
     retry_limit_seconds: float = 30.0
     look_seconds: float = 2.0
     """Between two looks at what changes slowly: lag and skips."""
+    grace_seconds: float = GRACE_SECONDS
+    """How long leased tasks may take to end after the engine was told to stop."""
+    settle_seconds: float = 0.25
+    """How long a revocation waits for tasks in flight before it leases them: quick ones need none."""
+    renew_seconds: float = 0.5
+    """Between two renewals of a lease, and between two reads of it."""
+    lease_seconds: float = 15.0
+    """A lease that is not renewed for so long expires."""

@@ -2,7 +2,8 @@
 
 A lane is idle, ready, blocked until a time (a retry: its key waits, no slot does), or running. A
 lane whose partition is taken away keeps its running task as a tombstone until that has really
-ended, so that a partition that comes back does not run a key twice at once.
+ended, so that a partition that comes back does not run a key twice at once. A lane whose key another
+worker has leased is not ready until that is released.
 """
 
 import asyncio
@@ -31,6 +32,12 @@ class Assignment:
     is_paused: bool = False
     stopped_at: int | None = None
     """The offset of a record that can't be read yet: nothing behind it is read."""
+    leased: frozenset[str] | None = frozenset()
+    """The keys whose task an earlier owner still runs; None until that is known."""
+
+    def is_free(self, key: str) -> bool:
+        """Whether no earlier owner runs a task of this key."""
+        return self.leased is not None and key not in self.leased
 
 
 @dataclass(slots=True, eq=False)
@@ -45,6 +52,8 @@ class Job:
     retries: int = 0
     outputs: Sequence[Outgoing] | None = None
     """What came of its task, while that is still to be written."""
+    is_leased: bool = False
+    """Its task goes on after its partition has moved."""
 
     @property
     def at(self) -> tuple[int, int]:
@@ -199,6 +208,11 @@ class Lanes:
                 self._free(lane)
                 self._queue(lane)
 
+    def requeue(self) -> None:
+        """Put the lanes in line whose leases were released."""
+        for lane in list(self._lanes.values()):
+            self._queue(lane)
+
     @property
     def unblocks_at(self) -> float | None:
         """When the next key goes on."""
@@ -268,11 +282,11 @@ class Lanes:
         """Put a lane in line, if it is free and has work."""
         if lane.running is not None or lane.blocked_until is not None or lane.is_queued:
             return
-        if lane.waiting:
+        if not lane.waiting:
+            self._sweep(lane)
+        elif lane.waiting[0].assignment.is_free(lane.key[1]):
             lane.is_queued = True
             (self._suspects if lane.waiting[0].attempt.is_suspect else self._ready).append(lane)
-        else:
-            self._sweep(lane)
 
     def _sweep(self, lane: Lane) -> None:
         idle = lane.running is None and not lane.waiting and lane.blocked_until is None

@@ -8,16 +8,18 @@ side by side:
     3. a task ends: its outputs are written and acknowledged, then its lane goes on
     4. the offsets of what is done are committed, once a beat (see `committer`)
 
-If a partition was taken away meanwhile, nothing of its tasks is written: its new owner does them. What is
-done out of order is in the commit's metadata (see `offsets`): a crash repeats only what was in flight. What
-kills its process is found and given up (see `attempts`).
+If a partition moves, its running tasks go on under leases (see `handovers`). A task that gets none is
+cancelled, and its new owner does it. What is done out of order is in the commit's metadata (see
+`done_offsets`): a crash repeats only what was in flight. What kills its process is found and given up (see
+`crash_counts`).
 """
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
+from typing import Any
 
 from codeconvoy.schemas.errors import Refused, TooLarge, Unavailable, Undecodable
 from codeconvoy.workers.backoff import pause_after
@@ -30,7 +32,9 @@ from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.crash_counts import Attempt, Attempts
 from codeconvoy.workers.engine.done_offsets import Offsets
 from codeconvoy.workers.engine.handler import AWAY, Handler, PoolLimits
+from codeconvoy.workers.engine.handovers import AwaitedLeases, HeldLeases
 from codeconvoy.workers.engine.lanes import Assignment, Job, Lane, Lanes
+from codeconvoy.workers.engine.leases import Leases, NoLeases
 from codeconvoy.workers.engine.start_offsets import readable, watermarks
 from codeconvoy.workers.engine.starter import Starter
 from codeconvoy.workers.engine.stopped_partitions import Stops
@@ -51,7 +55,10 @@ class PoolEngine:
         attempts: Attempts,
         limits: PoolLimits | None = None,
         redact: Redact = str,
+        leases: Leases | None = None,
+        hurry: asyncio.Event | None = None,
     ) -> None:
+        """Setting `hurry` shortens the grace period to `drain_seconds`."""
         self._handler, self._context, self._topic = handler, context, topic
         self._attempts, self._limits, self._redact = attempts, limits or PoolLimits(), redact
         self._metrics, self._tracing = context.metrics, context.tracing
@@ -70,10 +77,16 @@ class PoolEngine:
             later=self._try_later,
         )
         self._committer = Committer(self._assigned, attempts, self._limits.beat_seconds)
+        leases, self._hurry = leases or NoLeases(), hurry or asyncio.Event()
+        self._held = HeldLeases(leases, context.instance, self._limits, self._committer.strike_out)
+        self._awaited = AwaitedLeases(
+            leases, self._held.owner, self._limits, self._assigned, self._start_freed
+        )
+        self._helpers: list[asyncio.Task[None]] = []
         self._polled_at = self._trusted_from = 0.0
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Turn until told to stop; then drain, commit, and leave the group.
+        """Turn until told to stop; then leave the group, and give running tasks the grace period to end.
 
         Raises:
             BusError: the process must start anew.
@@ -89,21 +102,45 @@ class PoolEngine:
             )
             stack.push_async_callback(self._consumer.close)
             stack.enter_context(woken_by(stop, self._consumer))
+            stack.push_async_callback(self._held.update)
+            self._run_beside(stack, self._held.run())
             # Whoever starts anew in this process must not meet a task that has not ended yet.
             stack.push_async_callback(self._leave, (), None)
             stack.push_async_callback(self._starter.stop)
-            committing = asyncio.create_task(self._committer.run(self._consumer))
-            stack.push_async_callback(_cancel, committing)
-            await self._turn(stop, self._consumer, committing)
-            await self._give_back(list(self._assigned))
+            self._run_beside(stack, self._awaited.run())
+            self._run_beside(stack, self._committer.run(self._consumer))
+            await self._turn(stop, self._consumer)
+            await self._finish()
 
-    async def _turn(self, stop: asyncio.Event, consumer: Consumer, committer: asyncio.Task[None]) -> None:
+    def _run_beside(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
+        """Run endless work until the stack unwinds. If it fails, the next turn raises its error."""
+        self._helpers.append(asyncio.create_task(work))
+        stack.push_async_callback(_cancel, self._helpers[-1])
+
+    async def _finish(self) -> None:
+        """Leave the group first, so that other workers take the waiting tasks while the running ones end."""
+        limits, clock = self._limits, asyncio.get_running_loop().time
+        ends = clock() + limits.grace_seconds
+        await self._give_back(list(self._assigned))
+        await self._consumer.close()
+        if self._lanes.running:
+            logger.info("waiting up to %.0f s for %d running tasks", ends - clock(), self._lanes.running)
+        while (running := _tasks_of(list(self._lanes.in_flight()))) and clock() < ends:
+            if self._hurry.is_set():
+                ends = min(ends, clock() + limits.drain_seconds)
+            self._tell(progressed=True)
+            await asyncio.wait(running, timeout=min(limits.poll_seconds, ends - clock()))
+        if running:
+            logger.info("handing over %d tasks that have not ended", len(running))
+
+    async def _turn(self, stop: asyncio.Event, consumer: Consumer) -> None:
         looked_at = 0.0
         clock = asyncio.get_running_loop().time
         self._polled_at = clock()
         while not stop.is_set():
-            if committer.done():
-                committer.result()
+            for helper in self._helpers:
+                if helper.done():
+                    helper.result()
             self._starter.check()
             records = await consumer.poll(self._limits.batch, self._patience(clock()))
             self._heard(clock())
@@ -142,51 +179,68 @@ class PoolEngine:
             start = starts[at]
             done = offset_map.decode(start, found.metadata) if found else set()
             self._assigned[at.partition] = Assignment(at, Offsets(start, start, done))
+            self._awaited.add(self._assigned[at.partition])
         self._metrics.rebalances.inc()
         return starts
 
     async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
-        """Let what is in flight end, within a deadline, and commit it; cancel the rest."""
+        """Lease the tasks in flight, and commit what has ended."""
         await self._give_back([at.partition for at in partitions])
         await self.lost(partitions)
 
     async def lost(self, partitions: Sequence[TopicPartition]) -> None:
-        """Drop everything about these partitions; their new owner does it."""
+        """Drop everything about these partitions, except tasks in flight that still get a lease."""
         numbers = [at.partition for at in partitions]
         for at in partitions:
             assignment = self._assigned.pop(at.partition, None)
             if assignment is not None:
                 assignment.is_ending = True
             self._stops.forget(at)
+        waiting = self._lanes.clear(numbers)
+        # A member can lose its partitions in an ordinary rebalance, too: by a commit in the wrong moment.
+        await self._held.claim(self._unleased(numbers), is_lost=True)
         await self._leave(numbers, self._limits.drain_seconds)
+        await self._starter.take_back(waiting)
         self._metrics.rebalances.inc()
 
     async def _give_back(self, partitions: Sequence[int]) -> None:
-        """Begin nothing more of these partitions, wait for what is in flight, commit what has ended,
-        and cancel the rest."""
+        """Begin nothing more of these partitions, lease what is in flight, and commit what has ended.
+
+        A task that gets no lease has `drain_seconds` to end, and is then cancelled.
+        """
+        limits, clock = self._limits, asyncio.get_running_loop().time
         for number in partitions:
             if assignment := self._assigned.get(number):
                 assignment.is_ending = True
         waiting = self._lanes.clear(partitions)
         await self._starter.settle(self._limits.drain_seconds)
         await self._starter.take_back(waiting)
-        running = [lane.task for lane in self._lanes.in_flight(partitions) if lane.task is not None]
-        if running:
-            await asyncio.wait(running, timeout=self._limits.drain_seconds)
+        ends = clock() + limits.drain_seconds
+        if running := _tasks_of(self._unleased(partitions)):
+            await asyncio.wait(running, timeout=min(limits.settle_seconds, limits.drain_seconds))
+        await self._held.claim(self._unleased(partitions))
+        if running := _tasks_of(self._unleased(partitions)):
+            await asyncio.wait(running, timeout=max(0.0, ends - clock()))
         await self._committer.commit(self._consumer)
         await self._leave(partitions, self._limits.drain_seconds)
         await self._committer.commit(self._consumer)  # of what has ended since
 
+    def _unleased(self, partitions: Sequence[int]) -> list[Lane]:
+        """Return the lanes of these partitions whose task in flight has no lease."""
+        return [
+            lane for lane in self._lanes.in_flight(partitions) if lane.running and not lane.running.is_leased
+        ]
+
     async def _leave(self, partitions: Sequence[int], seconds: float | None) -> None:
-        """Cancel the tasks of these partitions, and wait so long for their end. Without seconds:
-        those of all partitions, and until their end."""
+        """Cancel the tasks of these partitions that have no lease, and wait so long for their end. Without
+        seconds: all tasks, and until their end."""
         if seconds is None:
             for assignment in self._assigned.values():
                 assignment.is_ending = True
         waiting = self._lanes.clear(partitions if seconds is not None else list(self._assigned))
-        lanes = list(self._lanes.in_flight(partitions if seconds is not None else None))
+        lanes = self._unleased(partitions) if seconds is not None else list(self._lanes.in_flight())
         cancelled = [lane.running.at for lane in lanes if lane.running is not None]
-        running = [lane.task for lane in lanes if lane.task is not None]
+        running = _tasks_of(lanes)
         for task in running:
             if not task.cancelling():  # once more would cut short what it does at its end
                 task.cancel()
@@ -218,6 +272,10 @@ class PoolEngine:
             return
         self._starter.start()
 
+    def _start_freed(self) -> None:
+        self._lanes.requeue()
+        self._start()
+
     def _begin(self, lane: Lane) -> None:
         lane.task = asyncio.create_task(self._work(lane))
         lane.task.add_done_callback(partial(self._lanes.ended, lane))
@@ -246,8 +304,8 @@ class PoolEngine:
                 self._consumer.wakeup()
 
     async def _write(self, job: Job, outputs: Sequence[Outgoing]) -> None:
-        """Write what came of a task, unless its partition was taken away: its new owner does it."""
-        if self._assigned.get(job.record.partition) is not job.assignment:
+        """Write what came of a task, unless its partition was taken away and it has no lease."""
+        if not (self._is_owned(job) or job.is_leased):
             return
         with self._tracing.write(self._context.group, outputs):
             try:
@@ -255,8 +313,12 @@ class PoolEngine:
             except Refused as refused:
                 job.outputs = outputs = self._give_up(job, "refused", str(refused))
                 await self._producer.write(outputs)
-        self._committer.done(job)
-        self._metrics.records.inc()
+        if self._is_owned(job) or not job.is_leased:
+            self._committer.done(job)
+            self._metrics.records.inc()
+
+    def _is_owned(self, job: Job) -> bool:
+        return self._assigned.get(job.record.partition) is job.assignment
 
     def _convict(self, lane: Lane, held: Attempt) -> None:
         job = lane.running
@@ -357,7 +419,8 @@ class PoolEngine:
         lanes = self._lanes
         self._metrics.show_agents(lanes.running, lanes.waiting - lanes.blocked, lanes.blocked)
         # A model may take minutes: a task in flight has a deadline of its own.
-        self._context.health.turned(progressed=progressed or lanes.running > 0, behind=len(lanes) > 0)
+        is_at_work = lanes.running > 0 or any(one.leased for one in self._assigned.values())
+        self._context.health.turned(progressed=progressed or is_at_work, behind=len(lanes) > 0)
 
     # Partitions that can't go on ----------------------------------------------------------------
 
@@ -386,6 +449,10 @@ class PoolEngine:
             assignment.offsets.read_again(offset)
             self._committer.touch(at.partition)
             await consumer.seek(at, offset + 1)
+
+
+def _tasks_of(lanes: Sequence[Lane]) -> list["asyncio.Task[None]"]:
+    return [lane.task for lane in lanes if lane.task is not None]
 
 
 async def _cancel(task: "asyncio.Task[None]") -> None:

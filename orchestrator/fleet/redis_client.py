@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Iterable
 
 from redis.asyncio import (
-    BlockingConnectionPool,
     Connection,
     Redis,
     SSLConnection,
@@ -16,6 +15,7 @@ from redis.backoff import NoBackoff
 from redis.exceptions import NoPermissionError, RedisError
 from redis.maint_notifications import MaintNotificationsConfig
 
+from codeconvoy.orchestrator.fleet.redis_failover import FailoverPool, FailoverRedis
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
 CONNECT_SECONDS = 3.0
@@ -61,14 +61,14 @@ _CANCELLABLE = {Connection: _Tcp, SSLConnection: _Tls, UnixDomainSocketConnectio
 
 
 def open_redis(url: str) -> Redis:
-    """A client that never sends a command twice and never waits for ever.
+    """A client that never has a command executed twice, never waits for ever, and follows a failover.
 
     Raises:
         BadInput: it is no URL of a Redis.
     """
     try:
         # Whoever finds all connections in use waits for one: hundreds of tasks may ask at once.
-        pool = BlockingConnectionPool.from_url(
+        pool = FailoverPool.from_url(
             url,
             max_connections=REDIS_CONNECTIONS,
             timeout=REDIS_SECONDS,
@@ -85,7 +85,7 @@ def open_redis(url: str) -> Redis:
     except (ValueError, TypeError) as error:
         # The URL may hold a password, and so may the error's text.
         raise BadInput("CONVOY_REDIS", "it is no Redis URL", "Write redis://HOST:PORT/0") from error
-    return Redis.from_pool(pool)
+    return FailoverRedis.from_pool(pool)
 
 
 async def check_redis(redis: Redis) -> None:

@@ -102,7 +102,10 @@ class Topics:
         return f"{self.prefix}.dead-letters"
 
     def tasks(self, role: str) -> str:
-        """Return the topic of a role's tasks. Key: file key, or the task's id if it has no path."""
+        """Return the topic of a role's tasks. Key: file key, or the task's id if it has no path.
+
+        The orchestrator spreads the tasks without a path over the partitions in turn, not by their key.
+        """
         return f"{self.prefix}.tasks.{check_role(role)}"
 
     def group(self, consumer: str) -> str:

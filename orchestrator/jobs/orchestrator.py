@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.orchestrator.jobs.spread import partition_for, turns_in
 from codeconvoy.orchestrator.jobs.submissions import submitted_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
@@ -47,8 +48,10 @@ class Orchestrator(JobConsumer):
     @override
     def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:
         fact = decoded(self._codec, record, JobFact)
-        after, commands = job_fold.fold(state, fact)
         begins = isinstance(fact.payload, JobSubmitted) and state.spec is None and not state.ended
+        if begins:
+            state = msgspec.structs.replace(state, turns=turns_in(record.headers))
+        after, commands = job_fold.fold(state, fact)
         if begins and (submitted := context_in(record.headers)):
             after = msgspec.structs.replace(after, trace=submitted[TRACEPARENT].decode())
         return after, carried(self._carry_out(after, commands, now), _cause(after, record))
@@ -86,8 +89,10 @@ class Orchestrator(JobConsumer):
         """A task on its queue. One that fits into no record is given up, as if its worker had done so."""
         task = command.task
         headers = {PRIORITY_HEADER: b"%d" % task.priority} if task.priority else {}
+        partition = partition_for(job, task, self._topics.partitions)
         try:
-            return Outgoing(self._topics.tasks(task.role), lane_of(task), self._codec.encode(task), headers)
+            topic = self._topics.tasks(task.role)
+            return Outgoing(topic, lane_of(task), self._codec.encode(task), headers, partition)
         except (Unencodable, BadInput) as error:
             void = Void(reason=f"the task can't be put on its queue: {error}"[:MAX_REASON_CHARS])
             return self._proposed(job, Propose(task.task_id, task.round, void), now)

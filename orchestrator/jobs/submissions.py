@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.jobs.commands import read_command
 from codeconvoy.orchestrator.jobs.job_file import check, check_absolute
 from codeconvoy.orchestrator.jobs.job_json import decode_submission, parse_json
 from codeconvoy.orchestrator.jobs.plans import resolve_planner
+from codeconvoy.orchestrator.jobs.spread import TurnCounter
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.commands import action_of
@@ -76,6 +77,7 @@ class Submissions(FoldConsumer[int]):
         """`roles` are those that jobs may name."""
         self._codec, self._topics, self._roles = codec, topics, roles
         self.topic = topics.submissions
+        self._turns = TurnCounter()
 
     @override
     def empty(self, key: str) -> int:
@@ -122,6 +124,7 @@ class Submissions(FoldConsumer[int]):
             reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
             raise BadInput("key", reason, "Use a shorter one")
         fields = decode_submission(value)
+        headers: Mapping[str, bytes] = {}
         if isinstance(fields, dict) and "command" in fields:
             command = read_command(fields)
             job_id, action = command.job_id, action_of(command)
@@ -129,9 +132,11 @@ class Submissions(FoldConsumer[int]):
             fact = _fact(job_id, CommandSubmitted(submission=submission, action=action, digest=digest), now)
         else:
             job_id = ids.job_id(submission.key, submission.partition, submission.offset)
-            fact = submitted_job(job_id, read_job(value, self._roles), submission, now)
+            spec = read_job(value, self._roles)
+            fact = submitted_job(job_id, spec, submission, now)
+            headers = self._turns.header_for(job_id, spec, self._topics.partitions)
         try:
-            return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
+            return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact), headers)
         except Unencodable as error:
             raise BadInput(
                 "job", f"it fits into no record: {error}", "Shorten or correct its texts"

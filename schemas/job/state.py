@@ -31,6 +31,7 @@ RUNNER_ROLE = "runner"
 MERGE_ROLE = "merge"
 SERVICE_ROLES = (GIT_ROLE, MERGE_ROLE, RUNNER_ROLE)
 """Roles that need no agent: git in and out, merging, running tests."""
+NO_TURN = -1
 NEVER = 2**63 - 1
 """Later than any deadline."""
 
@@ -227,6 +228,8 @@ class TaskState(_State, frozen=True, kw_only=True):
     """The number of the last message that its agent has read."""
     commands: Mapping[str, str] = {}
     """The digests of the users' commands that it has taken, by an id of their key."""
+    turn: int = NO_TURN
+    """Counts a role's tasks without a path, to choose their partitions. No rule of the fold looks at it."""
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:
@@ -376,6 +379,8 @@ class JobState(_State, frozen=True, kw_only=True):
     """Tasks that may need another round for a message."""
     has_questions: bool = False
     """If false, no task waits for an answer."""
+    turns: Mapping[str, int] | None = None
+    """The next turn of each role. None: the job's tasks take no turns."""
 
     @property
     def ended(self) -> bool:

@@ -13,6 +13,7 @@ from codeconvoy.schemas.job.delay_causes import noted
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     NEVER,
+    NO_TURN,
     TRANSITIONS,
     Happening,
     JobState,
@@ -28,6 +29,7 @@ from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
 from codeconvoy.schemas.tasks import EditWork, MergeWork, ReleaseWork, Task, TestWork, Work
+from codeconvoy.schemas.topics import partition_of
 
 MAX_FEEDBACK = 5
 MAX_FEEDBACK_CHARS = 20_000
@@ -150,13 +152,22 @@ class Step:
         task_id = state.task.task_id
         before = self.tasks.get(task_id)
         number = before.number if before else len(self.tasks)  # also if it is dispatched twice
-        self.tasks.put(task_id, msgspec.structs.replace(state, number=number))
+        turn = before.turn if before else self._take_turn(state.task)
+        self.tasks.put(task_id, msgspec.structs.replace(state, number=number, turn=turn))
         was_open = before is not None and before.status.is_open
         self.open_tasks += state.status.is_open - was_open
         if not state.status.is_open:
             self.affected += state.dependants
         if state.status.is_open and (before is None or before.deadline != state.deadline):
             self.deadlines = self.deadlines.pushed((state.deadline, task_id))
+
+    def _take_turn(self, task: Task) -> int:
+        turns = self.job.turns
+        if task.path or turns is None:
+            return NO_TURN
+        turn = turns.get(task.role, partition_of(task.job_id, 2**31))
+        self.change(turns={**turns, task.role: turn + 1})
+        return turn
 
     def move(self, state: TaskState, happening: Happening, **fields: Any) -> TaskState | None:
         """Take a task where the table has it, with these fields too; None if it ignores what has happened.

@@ -1,0 +1,69 @@
+"""Spreads the tasks without a path evenly over the partitions of their queue.
+
+A hash would give one worker twice the agents of another. So these tasks take turns: the job's fold numbers
+them for each role, and a turn decides the partition. A task keeps its turn, so all its deliveries share one
+lane. Consecutive jobs continue each other's turns, which a header of a job's first record carries.
+"""
+
+from collections import Counter
+from collections.abc import Mapping
+from functools import cache
+from math import gcd
+
+import msgspec
+
+from codeconvoy.schemas.job.state import NO_TURN, JobState
+from codeconvoy.schemas.job.work_kinds import lane_of
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.tasks import MergeWork, Task
+from codeconvoy.schemas.topics import partition_of
+
+TURNS_HEADER = "first-turns"
+"""Holds the first turn of each role, as a JSON object."""
+_GOLDEN_SECTION = 0.382
+
+
+class TurnCounter:
+    """Counts the turns that this process has given to jobs.
+
+    The count is not stored. A repeated submission gets other turns, but only a job's first record counts.
+    """
+
+    def __init__(self) -> None:
+        self._next: dict[str, int] = {}
+
+    def header_for(self, job_id: str, spec: JobSpec, partitions: int) -> Mapping[str, bytes]:
+        """Reserve turns for the tasks that a job lists, and return the header with the first ones."""
+        first = {}
+        for role, count in Counter(task.role for task in spec.tasks if not task.path).items():
+            # If every process began at 0, short-lived ones would use only the first partitions.
+            first[role] = self._next.get(role, partition_of(job_id, partitions))
+            self._next[role] = first[role] + count
+        return {TURNS_HEADER: msgspec.json.encode(first)}
+
+
+def turns_in(headers: Mapping[str, bytes]) -> Mapping[str, int] | None:
+    """Return the first turns that a record carries; None if its header is missing or damaged."""
+    try:
+        turns = msgspec.json.decode(headers.get(TURNS_HEADER, b""), type=dict[str, int])
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return None
+    return {role: turn for role, turn in turns.items() if 0 <= turn < 2**62}
+
+
+def partition_for(job: JobState, task: Task, partitions: int) -> int | None:
+    """Return the partition of a task's turn; None if its key decides.
+
+    The key of a merge decides, because the detector dispatches merges, too, and knows no turns.
+    """
+    state = job.tasks.get(task.task_id)
+    if state is None or state.turn == NO_TURN or isinstance(task.work, MergeWork):
+        return None
+    return state.turn * _stride(partitions) % partitions if lane_of(task) == task.task_id else None
+
+
+@cache
+def _stride(partitions: int) -> int:
+    """Return a step that visits every partition, and no neighbours in a row: one worker often has those."""
+    steps = (step for step in range(1, partitions + 1) if gcd(step, partitions) == 1)
+    return min(steps, key=lambda step: abs(step - _GOLDEN_SECTION * partitions))

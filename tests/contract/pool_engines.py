@@ -18,6 +18,7 @@ from codeconvoy.workers.bus.tracing import OFF, Headers, Tracing
 from codeconvoy.workers.engine.crash_counts import MemoryAttempts
 from codeconvoy.workers.engine.handler import PoolLimits
 from codeconvoy.workers.engine.health import Health
+from codeconvoy.workers.engine.leases import Leases
 from codeconvoy.workers.engine.pool_engine import PoolEngine
 from tests.contract.worlds import PARTITIONS, SECONDS, World, context_on, read_all
 
@@ -125,16 +126,22 @@ class Place:
     attempts: MemoryAttempts = field(default_factory=MemoryAttempts)
     fails: Callable[[Sequence[Outgoing]], Exception | None] = lambda outputs: None
     tracing: Tracing = OFF
+    leases: Leases | None = None
 
     @asynccontextmanager
-    async def engine(self, limits: PoolLimits = LIMITS) -> AsyncIterator[tuple[PoolEngine, Work, Health]]:
-        """An engine that runs inside of the block, and is stopped in good order at its end."""
+    async def engine(
+        self,
+        limits: PoolLimits = LIMITS,
+        stop: asyncio.Event | None = None,
+        hurry: asyncio.Event | None = None,
+    ) -> AsyncIterator[tuple[PoolEngine, Work, Health]]:
+        """An engine that runs inside of the block, and is stopped in good order at its end, or by `stop`."""
         bus, work, health = self.world.another(), Work(self.target), Health(time.monotonic)
         producer = bus.producer
         bus.producer = lambda client_id: Failing(producer(client_id), self.fails)  # type: ignore[method-assign]
         context = context_on(bus, f"{self.source}.group", self.letters, health=health, tracing=self.tracing)
-        engine = PoolEngine(work, context, self.source, self.attempts, limits, hide)
-        stop = asyncio.Event()
+        engine = PoolEngine(work, context, self.source, self.attempts, limits, hide, self.leases, hurry)
+        stop = stop or asyncio.Event()
         running = asyncio.create_task(engine.run(stop))
         try:
             yield engine, work, health

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
 from codeconvoy.workers.bus.limits import key_text
 from codeconvoy.workers.engine.crash_counts import Attempt, Attempts, MemoryAttempts, RedisAttempts
+from codeconvoy.workers.engine.leases import RELEASED, Lease, Leases, MemoryLeases, RedisLeases
 from codeconvoy.workers.store import reads
 from codeconvoy.workers.store.partition_state import LIVE, Loaded, MemoryStore, RedisStore, StateStore, Write
 from codeconvoy.workers.store.reads import BatchedReads
@@ -27,10 +28,11 @@ NOBODY = f"redis://{CLOSED}/0"
 
 @dataclass
 class Shelf:
-    """A store of states, a store of attempts, and a way to make Redis forget its scripts."""
+    """A store of states, of attempts and of leases, and a way to make Redis forget its scripts."""
 
     states: StateStore
     attempts: Attempts
+    leases: Leases
     forget_scripts: Callable[[], Awaitable[None]]
 
 
@@ -39,7 +41,7 @@ async def _memory() -> AsyncIterator[Shelf]:
     async def nothing() -> None:
         """There are no scripts."""
 
-    yield Shelf(MemoryStore(), MemoryAttempts(), nothing)
+    yield Shelf(MemoryStore(), MemoryAttempts(), MemoryLeases(), nothing)
 
 
 @asynccontextmanager
@@ -49,7 +51,8 @@ async def _redis(url: str, prefix: str) -> AsyncIterator[Shelf]:
     async def forget() -> None:
         await redis.script_flush()
 
-    yield Shelf(RedisStore(redis, prefix, "states"), RedisAttempts(redis, prefix, "group"), forget)
+    attempts, leases = RedisAttempts(redis, prefix, "group"), RedisLeases(redis, prefix, "group")
+    yield Shelf(RedisStore(redis, prefix, "states"), attempts, leases, forget)
     await redis.aclose()
 
 
@@ -185,5 +188,28 @@ def test_redis_that_is_away_is_unavailable_for_all_who_ask() -> None:
         found = await asyncio.gather(*asked, return_exceptions=True)
         assert [type(one) for one in found] == [Unavailable] * 5
         await redis.aclose()
+
+    run(go())
+
+
+def test_a_lease_is_held_until_its_holder_releases_it(shelf: Opened) -> None:
+    odd, holder = "caf\udce9 owner", "my worker/1"
+
+    async def go() -> None:
+        async with shelf() as opened:
+            leases = opened.leases
+            assert await leases.take(0, "first") == {}
+            assert await leases.claim(0, holder, ["owner", odd], if_owner="first")
+            assert await leases.take(0, "second") == {"owner": Lease(holder), odd: Lease(holder)}
+            assert await leases.take(1, "second") == {}
+            assert not await leases.claim(0, "late", ["other"], if_owner="first")
+            await opened.forget_scripts()
+            assert await leases.renew(0, holder, [odd, "lost with Redis"]) == []
+            await leases.release(0, "stranger", [odd])
+            await leases.release(0, holder, ["owner"])
+            assert await leases.read(0, ["owner", odd, "other"]) == {"owner": RELEASED, odd: Lease(holder, 1)}
+            assert await leases.renew(0, holder, ["owner"]) == ["owner"]
+            assert await leases.renew(0, "stranger", [odd]) == [odd]
+            assert (await leases.take(0, "third")).keys() == {odd, "lost with Redis"}
 
     run(go())

@@ -23,12 +23,16 @@ async def _copy(
             await writer.drain()
 
 
-async def forward(port: int, target: int, delay: Callable[[], float] = lambda: 0.0) -> None:
-    """Serve until cancelled. `delay` gives the seconds that a packet takes now."""
+async def forward(
+    port: int, target: int | Callable[[], int], delay: Callable[[], float] = lambda: 0.0
+) -> None:
+    """Serve until cancelled. `target` may give the port for each new connection, as DNS does with addresses.
+    `delay` gives the seconds that a packet takes now."""
 
     async def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            far_reader, far_writer = await asyncio.open_connection("127.0.0.1", target)
+            far_port = target if isinstance(target, int) else target()
+            far_reader, far_writer = await asyncio.open_connection("127.0.0.1", far_port)
         except OSError:
             writer.close()
             return

@@ -42,8 +42,9 @@ test: programs check ## run all checks and all suites, on a real Kafka and a rea
 agents: programs $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Copilot, Aider) once: installs 1.5 GB
 	$(BIN)/pytest tests/agents
 
-soak: programs $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3)
-	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS))
+soak: programs $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1)
+	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS)) \
+		$(if $(SCALING),--scaling)
 
 bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its baseline (FIGURES="start landing" for some)
 	@mkdir -p build

@@ -14,6 +14,7 @@ from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS
 from codeconvoy.workers.repo_map.mapper import Mapper, RedisMaps
@@ -58,14 +59,16 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
     return parts.handler(GateTasks(gate, parts.workspaces, runner, parts.agent_id, outputs))
 
 
-def agent_handler(parts: WorkerParts, role: Role, credentials: Credentials, chain: Chain) -> TaskHandler:
+def agent_handler(
+    parts: WorkerParts, role: Role, credentials: Credentials, chain: Chain, pause: Pause | None = None
+) -> TaskHandler:
     """The handler of a role with an agent.
 
     Raises:
         BadInput: the role can't be done as it is declared.
     """
     if role.provider == CODING_AGENT:
-        return _coding_agent_handler(parts, role, credentials, chain)
+        return _coding_agent_handler(parts, role, credentials, chain, pause)
     agent = make_agent(
         role,
         credentials,
@@ -84,11 +87,11 @@ def agent_handler(parts: WorkerParts, role: Role, credentials: Credentials, chai
 
 
 def _coding_agent_handler(
-    parts: WorkerParts, role: Role, credentials: Credentials, chain: Chain
+    parts: WorkerParts, role: Role, credentials: Credentials, chain: Chain, pause: Pause | None
 ) -> TaskHandler:
     program, _ = coding_agent(role, credentials)
     proxy = ModelProxy(
-        program.model, agent_access(role, credentials), chain, has_internet=program.has_internet
+        program.model, agent_access(role, credentials), chain, has_internet=program.has_internet, pause=pause
     )
     tools = Tools(
         program,

@@ -42,6 +42,7 @@ from codeconvoy.workers.engine.leases import RedisLeases
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.engine.pool_engine import PoolEngine
 from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.projection.change_feed import ChangeWaiters
@@ -58,6 +59,8 @@ from codeconvoy.workers.roles.start_check import check_models
 
 SERVICE_SLOTS: Mapping[str, int] = {GIT_ROLE: 4, MERGE_ROLE: 32, RUNNER_ROLE: 4}
 """Tasks of a service role in flight in one worker. Merges mostly wait for their answers."""
+MAX_PAUSE_SECONDS = 30.0
+"""How long a worker waits after its grace period for agents to come to their next model request."""
 RESTART_SECONDS = (0.5, 10.0)
 """First and longest pause before an engine that lost its place is restarted."""
 
@@ -169,18 +172,17 @@ class ComponentMaker:
             # Raises now what is wrong with the role.
             await asyncio.to_thread(check_role, declared, fleet.credentials)
             await _check_models(declared, fleet)
-        chain = self._chain(agent_id)
+        chain, pause = self._chain(agent_id), Pause()
 
         def handler() -> Handler:
             parts = WorkerParts.of(fleet, agent_id, self._waiters)
             if declared is None:
                 return service_handler(parts, role)
-            return agent_handler(parts, declared, fleet.credentials, chain)
+            return agent_handler(parts, declared, fleet.credentials, chain, pause)
 
         slots = declared.concurrency if declared is not None else SERVICE_SLOTS[role]
-        return partial(
-            run_all, [self._pool(role, handler, slots, health), chain.watch, partial(announce, fleet, role)]
-        )
+        pool = self._pool(role, handler, slots, health, pause)
+        return partial(run_all, [pool, chain.watch, partial(announce, fleet, role)])
 
     def _chain(self, agent_id: str) -> Chain:
         """The safeguards around the model calls of a worker. Prompts and replies are kept if wanted."""
@@ -197,14 +199,21 @@ class ComponentMaker:
             fleet.now,
         )
 
-    def _pool(self, role: str, handler: Callable[[], Handler], slots: int, health: Health) -> Engine:
+    def _pool(
+        self, role: str, handler: Callable[[], Handler], slots: int, health: Health, pause: Pause
+    ) -> Engine:
         fleet, context = self._fleet, self._context(role, f"worker.{role}", health)
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
         leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
-        topic, limits = fleet.topics.tasks(role), PoolLimits(slots=slots, grace_seconds=self._grace_seconds)
+        topic, grace = fleet.topics.tasks(role), self._grace_seconds
+        # On its user's own machine the whole fleet stops, and that user waits for it.
+        pause_seconds = 0.0 if fleet.own_machine else min(grace, MAX_PAUSE_SECONDS)
+        limits = PoolLimits(slots=slots, grace_seconds=grace, pause_seconds=pause_seconds)
 
         def make() -> PoolEngine:
-            return PoolEngine(handler(), context, topic, attempts, limits, fleet.redact, leases, self._hurry)
+            return PoolEngine(
+                handler(), context, topic, attempts, limits, fleet.redact, leases, self._hurry, pause.hold
+            )
 
         return partial(_restarting, role, make, health, fleet.redact)
 

@@ -29,6 +29,7 @@ from tests.bench import (
     overhead,
     pipeline,
     projection,
+    scaling,
 )
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
 from tests.bench.ground import Ground
@@ -37,6 +38,7 @@ Measure = Callable[[Ground], Iterator[Figure]]
 
 ALL: Mapping[str, Measure] = {
     "agents": coding_agents.measure,
+    "scaling": scaling.measure,
     "gate": gate.measure,
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,

@@ -174,6 +174,23 @@ def test_the_lease_of_a_dead_engine_expires(world: World) -> None:
 
 
 @in_memory
+def test_a_task_that_was_handed_over_goes_before_those_that_wait(world: World) -> None:
+    async def go() -> None:
+        async with leasing(world) as (place, leases):
+            await leases.claim(0, "earlier", ["a"])
+            await place.send("a/handed", "b/gate-0", "c/waiting")
+            async with place.engine(replace(QUICK, slots=1)) as (engine, work, _):
+                await until_true(lambda: work.running == {"gate-0"})
+                await leases.release(0, "earlier", ["a"])
+                await until_true(lambda: not engine._assigned[0].leased)
+                open_gates(work)
+                await place.until_landed("gate-0", "handed", "waiting")
+                assert work.begun == ["gate-0", "handed", "waiting"]
+
+    run(go())
+
+
+@in_memory
 def test_a_task_whose_lease_has_expired_is_stopped(world: World) -> None:
     async def go() -> None:
         async with leasing(world) as (place, leases):

@@ -3,8 +3,9 @@
     python -m tests.soak --minutes 10 --seed 7
 
 Faults and jobs are drawn from the seed. With `--brokers 3` one broker after the other is killed, and nothing
-else is done. The exit status is 1 if anything was lost, doubled, half visible or standing still, or if
-there was no fault or no audit; the logs of the run are kept then.
+else is done. With `--scaling`, workers come and go and Redis fails over, while coding agents work. The exit
+status is 1 if anything was lost, doubled, half visible or standing still, or if there was no fault or no
+audit; the logs of the run are kept then.
 """
 
 import argparse
@@ -12,6 +13,7 @@ import json
 import shutil
 import sys
 import time
+from functools import partial
 from pathlib import Path
 from random import SystemRandom
 from tempfile import mkdtemp
@@ -21,6 +23,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.soak.run import run
+from tests.soak.scaling import run_scaling
 
 
 def main() -> int:
@@ -29,7 +32,9 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=10.0, help="default: 10")
     parser.add_argument("--seed", type=int, default=SystemRandom().randrange(10**6), help="default: drawn")
     parser.add_argument("-o", "--output", choices=("text", "json"), default="text")
-    parser.add_argument("--brokers", type=int, choices=(1, 3), default=1, help="default: 1")
+    scenario = parser.add_mutually_exclusive_group()
+    scenario.add_argument("--brokers", type=int, choices=(1, 3), default=1, help="default: 1")
+    scenario.add_argument("--scaling", action="store_true", help="scale workers instead of killing parts")
     given = parser.parse_args()
     console, began = Console(stderr=given.output == "json"), time.monotonic()
     directory = Path(mkdtemp(prefix="convoy-soak-"))
@@ -40,7 +45,8 @@ def main() -> int:
 
     try:
         with terminating():
-            report = run(given.seed, given.minutes, directory, say, is_cluster=given.brokers > 1)
+            soak = run_scaling if given.scaling else partial(run, is_cluster=given.brokers > 1)
+            report = soak(given.seed, given.minutes, directory, say)
     except ConvoyError as error:
         print(error, file=sys.stderr)
         return 2

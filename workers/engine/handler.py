@@ -68,6 +68,8 @@ class PoolLimits:
     """Between two looks at what changes slowly: lag and skips."""
     grace_seconds: float = GRACE_SECONDS
     """How long leased tasks may take to end after the engine was told to stop."""
+    pause_seconds: float = 0.0
+    """How long they may then take to come to a point at which cancelling them wastes nothing."""
     settle_seconds: float = 0.25
     """How long a revocation waits for tasks in flight before it leases them: quick ones need none."""
     renew_seconds: float = 0.5

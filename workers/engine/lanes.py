@@ -94,10 +94,11 @@ class _Turns:
         """By priority and partition."""
         self._priorities: dict[Lane, int] = {}
 
-    def append(self, lane: Lane) -> None:
-        """Put a lane in line."""
+    def append(self, lane: Lane, *, is_first: bool = False) -> None:
+        """Put a lane in line: at the end, or before the equal lanes of its partition."""
         priority = self._priorities[lane] = max(job.priority for job in lane.waiting)
-        self._lines.setdefault(priority, {}).setdefault(lane.key[0], deque()).append(lane)
+        line = self._lines.setdefault(priority, {}).setdefault(lane.key[0], deque())
+        line.insert(0 if is_first else len(line), lane)
 
     def promote(self, lane: Lane, priority: int) -> None:
         """Move a lane up if it is in line, and has received a task of a higher priority."""
@@ -209,9 +210,9 @@ class Lanes:
                 self._queue(lane)
 
     def requeue(self) -> None:
-        """Put the lanes in line whose leases were released."""
-        for lane in list(self._lanes.values()):
-            self._queue(lane)
+        """Put the lanes in line whose leases were released. They go first: their tasks were begun long ago."""
+        for lane in reversed(list(self._lanes.values())):
+            self._queue(lane, is_first=True)
 
     @property
     def unblocks_at(self) -> float | None:
@@ -278,7 +279,7 @@ class Lanes:
         lane.blocked_until = None
         self.blocked -= 1
 
-    def _queue(self, lane: Lane) -> None:
+    def _queue(self, lane: Lane, *, is_first: bool = False) -> None:
         """Put a lane in line, if it is free and has work."""
         if lane.running is not None or lane.blocked_until is not None or lane.is_queued:
             return
@@ -286,7 +287,10 @@ class Lanes:
             self._sweep(lane)
         elif lane.waiting[0].assignment.is_free(lane.key[1]):
             lane.is_queued = True
-            (self._suspects if lane.waiting[0].attempt.is_suspect else self._ready).append(lane)
+            if lane.waiting[0].attempt.is_suspect:
+                self._suspects.append(lane)
+            else:
+                self._ready.append(lane, is_first=is_first)
 
     def _sweep(self, lane: Lane) -> None:
         idle = lane.running is None and not lane.waiting and lane.blocked_until is None

@@ -16,7 +16,7 @@ cancelled, and its new owner does it. What is done out of order is in the commit
 
 import asyncio
 import logging
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any
@@ -57,8 +57,11 @@ class PoolEngine:
         redact: Redact = str,
         leases: Leases | None = None,
         hurry: asyncio.Event | None = None,
+        pause: Callable[[], bool] = lambda: True,
     ) -> None:
-        """Setting `hurry` shortens the grace period to `drain_seconds`."""
+        """Setting `hurry` shortens the grace period to `drain_seconds`. After that period, `pause` is called
+        until it returns that the running tasks can be cancelled."""
+        self._pause = pause
         self._handler, self._context, self._topic = handler, context, topic
         self._attempts, self._limits, self._redact = attempts, limits or PoolLimits(), redact
         self._metrics, self._tracing = context.metrics, context.tracing
@@ -125,13 +128,20 @@ class PoolEngine:
         await self._consumer.close()
         if self._lanes.running:
             logger.info("waiting up to %.0f s for %d running tasks", ends - clock(), self._lanes.running)
-        while (running := _tasks_of(list(self._lanes.in_flight()))) and clock() < ends:
-            if self._hurry.is_set():
-                ends = min(ends, clock() + limits.drain_seconds)
+        await self._wait_for_tasks(ends, self._hurry.is_set)
+        await self._wait_for_tasks(min(ends, clock() + limits.drain_seconds), lambda: False)
+        await self._wait_for_tasks(
+            clock() + limits.pause_seconds, lambda: self._hurry.is_set() or self._pause()
+        )
+        if self._lanes.running:
+            logger.info("handing over %d tasks that have not ended", self._lanes.running)
+
+    async def _wait_for_tasks(self, ends: float, is_enough: Callable[[], bool]) -> None:
+        """Wait until all running tasks have ended, at most until a time of the loop's clock."""
+        clock = asyncio.get_running_loop().time
+        while (running := _tasks_of(list(self._lanes.in_flight()))) and clock() < ends and not is_enough():
             self._tell(progressed=True)
-            await asyncio.wait(running, timeout=min(limits.poll_seconds, ends - clock()))
-        if running:
-            logger.info("handing over %d tasks that have not ended", len(running))
+            await asyncio.wait(running, timeout=min(self._limits.poll_seconds, ends - clock()))
 
     async def _turn(self, stop: asyncio.Event, consumer: Consumer) -> None:
         looked_at = 0.0

@@ -6,6 +6,7 @@ again.
 
 import asyncio
 import re
+import time
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -28,6 +29,7 @@ from codeconvoy.workers.llm.proxy.conversation import (
 from codeconvoy.workers.llm.proxy.endpoints import ProxyRequest, read_request
 from codeconvoy.workers.llm.proxy.identity import Identities
 from codeconvoy.workers.llm.proxy.models import Models
+from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
 from codeconvoy.workers.llm.proxy.refusals import invalid, is_final, not_found, refusal_of
 from codeconvoy.workers.llm.proxy.request_body import thinking_budget
@@ -50,6 +52,8 @@ MAX_SEARCHES = 20
 """Held for a request with a web tool."""
 CLOSE_SECONDS = 2.0
 """Until requests in flight are cancelled."""
+FLUSH_SECONDS = 0.5
+"""Agents write their conversation to disk in the background."""
 _CACHED_FOR_AN_HOUR = re.compile(rb'"ttl": ?"1h"')
 _COMPACTS = re.compile(rb'"type": ?"compact_\d')
 
@@ -57,8 +61,18 @@ _COMPACTS = re.compile(rb'"type": ?"compact_\d')
 class AgentCalls:
     """The model calls of one agent."""
 
-    def __init__(self, models: Models, origin: Origin, seconds: float, report: Report | None) -> None:
-        """The arguments are those of `ModelProxy.open`."""
+    def __init__(
+        self,
+        models: Models,
+        origin: Origin,
+        seconds: float,
+        report: Report | None,
+        pause: Pause | None = None,
+    ) -> None:
+        """The arguments are those of `ModelProxy` and its `open`."""
+        self._pause, self._closing = pause or Pause(), asyncio.Event()
+        self._held_at: list[float] = []
+        """When each request came that the pause holds back."""
         self._models, self._origin = models, origin
         self._seconds, self._report = seconds, report
         patience = float(models.role.options.get("wait_seconds", WAIT_SECONDS))
@@ -88,6 +102,14 @@ class AgentCalls:
         """Why the agent waits for its model; empty if it does not."""
         return self._models.redact(self._waits.cause)
 
+    def is_paused(self) -> bool:
+        """Return whether the agent can be stopped without wasting a reply."""
+        if self.in_flight > len(self._held_at):
+            return False
+        if self.spent is None:
+            return True
+        return bool(self._held_at) and time.monotonic() - self._held_at[-1] >= FLUSH_SECONDS
+
     async def answer(self, http: "web.Request") -> "web.StreamResponse":
         """Answer one HTTP request.
 
@@ -102,6 +124,7 @@ class AgentCalls:
 
     async def close(self) -> None:
         """Give the requests in flight a moment to end."""
+        self._closing.set()
         if self._running:
             _, late = await asyncio.wait(self._running, timeout=CLOSE_SECONDS)
             for running in late:
@@ -115,6 +138,10 @@ class AgentCalls:
             if self.failure is not None:
                 raise self.failure
             body = await http.read()
+            if self._pause.is_on:
+                self._held_at.append(time.monotonic())
+                await self._closing.wait()
+                raise Unavailable("worker", "it is stopping", "Another worker continues the task")
             asked = read_request(api, http.method, http.path_qs, dict(http.headers), body)
             on_web = ", ".join(web_tools(asked.document))
             if on_web and not self._models.has_internet:

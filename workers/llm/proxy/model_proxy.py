@@ -15,6 +15,7 @@ from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.providers.servers import ServerAccess
 from codeconvoy.workers.llm.proxy.agent_calls import CLOSE_SECONDS, AgentCalls
 from codeconvoy.workers.llm.proxy.models import Models
+from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.proxy.waits import Report
 from codeconvoy.workers.llm.safeguards.chain import Chain
 
@@ -25,7 +26,15 @@ MAX_BODY_BYTES = 32 * 2**20
 class ModelProxy:
     """Stands between the coding agents of a role and their model."""
 
-    def __init__(self, role: Role, access: ServerAccess, chain: Chain, *, has_internet: bool = False) -> None:
+    def __init__(
+        self,
+        role: Role,
+        access: ServerAccess,
+        chain: Chain,
+        *,
+        has_internet: bool = False,
+        pause: Pause | None = None,
+    ) -> None:
         """Nothing is sent yet.
 
         Args:
@@ -34,7 +43,9 @@ class ModelProxy:
             access: the address and credentials of the server.
             chain: puts the safeguards around the calls.
             has_internet: whether the server may search and fetch from the web for the agents.
+            pause: holds their requests back before a handover.
         """
+        self._pause = pause or Pause()
         self._models = Models(role, access, chain, has_internet)
 
     @asynccontextmanager
@@ -54,7 +65,7 @@ class ModelProxy:
         """
         from aiohttp import web
 
-        calls = AgentCalls(self._models, origin, seconds, report)
+        calls = AgentCalls(self._models, origin, seconds, report, self._pause)
         app = web.Application(client_max_size=MAX_BODY_BYTES)
         app.router.add_route("*", "/{path:.*}", calls.answer)
         runner = web.AppRunner(app, access_log=None, shutdown_timeout=CLOSE_SECONDS)
@@ -62,7 +73,8 @@ class ModelProxy:
         listening = _bound(path)
         try:
             await web.SockSite(runner, listening).start()
-            yield calls
+            with self._pause.including(calls.is_paused):
+                yield calls
         finally:
             await calls.close()
             await runner.cleanup()

@@ -121,6 +121,22 @@ def test_a_worker_that_is_told_to_stop_drains(running: Running, tmp_path: Path) 
     running.check_end(job_id, repo)
 
 
+def test_sigint_ends_a_long_grace_period(running: Running, tmp_path: Path) -> None:
+    fleet, gates, repo = running.fleet, running.gates, tmp_path / "repo"
+    fleet["scribe"].terminate()
+    fleet.start("scribe/9", CONVOY_GRACE_SECONDS="3600")
+    gates.hold("scribe")
+    job_id, worker = running.submit(repo), fleet["scribe/9"]
+    until(lambda: len(gates.begun("scribe")) == len(PATHS), "all files are in the scribe's hands")
+    worker.signal(signal.SIGTERM)
+    until(lambda: f"for {len(PATHS)} running tasks" in worker.log(), worker.log)
+    assert worker.terminate(during=lambda: worker.signal(signal.SIGINT), seconds=60) == 0
+    assert f"handing over {len(PATHS)} tasks" in worker.log()
+    gates.release("scribe")
+    fleet.start("scribe")
+    assert fleet.ended(job_id).status == "succeeded"
+
+
 def hears(pid: int, number: signal.Signals) -> bool:
     """Whether a process has a handler for the signal."""
     status = Path(f"/proc/{pid}/status").read_text()

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import threading
 import time
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.redact import MARK
+from tests.contract.pool_engines import until_true
 from tests.support.llm_server import CUT, STALL, Asked, ModelServer, status
 from tests.support.llm_shapes import Said, encoded, events, whole
 from tests.support.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
@@ -240,3 +242,26 @@ def test_agents_at_once_never_overshoot_their_budget(place: Place, api: str) -> 
     place.server.model = lambda asked: Said("done", usage=(500, 0, min(15_000, limit_of(asked))))
     run(place, test)
     assert max(map(limit_of, place.server.asked)) == 32_000
+
+
+def test_a_pause_lets_a_reply_arrive_and_holds_the_next_request_back(place: Place) -> None:
+    answer = threading.Event()
+    place.server.model = lambda asked: str(answer.wait(60))
+
+    async def test() -> None:
+        async with place.client("messages") as client:
+            assert client.calls.is_paused(), "an agent that has asked nothing has no reply to lose"
+            first = asyncio.create_task(client.ask("first"))
+            await until_true(lambda: bool(place.server.asked))
+            assert not place.pause.hold()
+            answer.set()
+            assert (await first).is_success
+            await until_true(lambda: not client.calls.in_flight)
+            assert not place.pause.hold(), "the agent still works on the reply"
+            second = asyncio.create_task(client.ask("second"))
+            await until_true(place.pause.hold)
+            await client.calls.close()
+            assert not (await second).is_success
+        assert len(place.server.asked) == 1
+
+    run(place, test)

@@ -20,6 +20,7 @@ from codeconvoy.workers.llm.providers.servers import access_of
 from codeconvoy.workers.llm.providers.transport import trusted
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
 from tests.support.llm_server import Asked, ModelServer
@@ -75,6 +76,7 @@ class Place:
     options: dict[str, str] = field(default_factory=lambda: {"price_in": "3", "price_out": "15"})
     has_internet: bool = False
     seconds: float = 3_600.0
+    pause: Pause = field(default_factory=Pause)
     reported: list[str] = field(default_factory=list)
 
     async def report(self, cause: str) -> None:
@@ -94,7 +96,11 @@ class Place:
         role = Role("r", RoleKind.EDIT, "edits", provider, model="m", options=options)
         proxy, path = (
             ModelProxy(
-                role, access_of(role, {role.provider: self.key}), chain, has_internet=self.has_internet
+                role,
+                access_of(role, {role.provider: self.key}),
+                chain,
+                has_internet=self.has_internet,
+                pause=self.pause,
             ),
             self.directory / f"{task}.sock",
         )

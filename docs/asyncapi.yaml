@@ -184,7 +184,8 @@ channels:
           kafka:
             key:
               type: string
-              description: file key, or the task's id if it has no path.
+              description: file key, or the task's id if it has no path. The orchestrator spreads the tasks without
+                a path over the partitions in turn, not by their key.
             bindingVersion: 0.5.0
     parameters:
       role:

@@ -7,7 +7,7 @@ from typing import Protocol
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.workers.bus.protocol import Outgoing, Record
 
-GRACE_SECONDS = 5.0
+GRACE_SECONDS = 5
 AWAY = (Unavailable, BusError)
 """What a handler raises where something that every task needs is away: no fault of the task."""
 

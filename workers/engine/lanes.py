@@ -210,7 +210,7 @@ class Lanes:
                 self._queue(lane)
 
     def requeue(self) -> None:
-        """Put the lanes in line whose leases were released. They go first: their tasks were begun long ago."""
+        """Put the lanes in line whose leases were released. They go first: their tasks were begun."""
         for lane in reversed(list(self._lanes.values())):
             self._queue(lane, is_first=True)
 

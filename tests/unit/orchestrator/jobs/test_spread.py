@@ -71,10 +71,9 @@ def test_small_jobs_continue_each_others_turns():
 
 def test_a_task_that_is_dispatched_again_keeps_its_partition():
     (job,) = jobs(12, goals(3))
-    first = job.partitions()
+    first = {task.task_id: partition for task, partition in job.placed if task.role == "codex"}
     job.pass_deadline()
-    assert job.partitions() == first * 2
-    assert job.placed[-1][0].is_last_call
+    assert {task.task_id: partition for task, partition in job.placed if task.is_last_call} == first
 
 
 def test_the_key_decides_for_a_task_with_a_path():

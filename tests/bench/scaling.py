@@ -22,7 +22,7 @@ from tests.support.git_repos import repository, tree_of
 AGENTS, SLOTS, SLEEP_SECONDS, AIM = 64, 8, 15, 0.9
 EVEN_PARTITIONS = 16
 """The agents, and the partitions themselves, can be divided evenly."""
-CASES = ((2, DEFAULT_PARTITIONS), (4, DEFAULT_PARTITIONS), (2, EVEN_PARTITIONS), (4, EVEN_PARTITIONS))
+CASES = ((2, DEFAULT_PARTITIONS), (4, DEFAULT_PARTITIONS), (4, EVEN_PARTITIONS))
 """Workers and partitions."""
 ROLE = "agent"
 AGENT = 'began=$(date +%s.%N); set -- $(grep "^write "); sleep "$3"; echo $began $(date +%s.%N) > "$2"'

@@ -101,7 +101,10 @@ class FoldSkipsUnknown(FoldEngine[Any]):
 
 
 class NoTombstone(PoolEngine):
-    """Forgets a key while its task still runs."""
+    """Forgets a key while its task still runs. It gets no lease, which would hide that."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **{**kwargs, "leases": None})
 
     async def _leave(self, partitions: Sequence[int], seconds: float | None) -> None:
         self._lanes.clear(partitions)

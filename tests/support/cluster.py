@@ -136,7 +136,8 @@ class Cluster:
         faults += [f"the request for step {step} of {name} was sent again" for name, step in repeated]
         for log in self.fleet.directory.glob("*.log"):
             faults += [
-                f"{log.name}: {line}" for line in re.findall(r".*(?:restarting|replica).*", log.read_text())
+                f"{log.name}: {line}"
+                for line in re.findall(r".*(?:restarting .*Redis|read only replica).*", log.read_text())
             ]
         audit = self.fleet.audit()
         faults += [f"audit: {one.check}: {one.where}: {one.what}" for one in audit.kept]

@@ -43,8 +43,7 @@ agents: programs $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini
 	$(BIN)/pytest tests/agents
 
 soak: programs $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1)
-	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS)) \
-		$(if $(SCALING),--scaling)
+	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling)
 
 bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its baseline (FIGURES="start landing" for some)
 	@mkdir -p build

@@ -21,6 +21,8 @@ from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import counted as counted
+from codeconvoy.orchestrator.fleet.wording import duration as duration
 from codeconvoy.orchestrator.local.leases import has_history, lease
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -99,21 +101,6 @@ def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]
 def plain(text: str) -> str:
     """Text from elsewhere (a path, a reason, a model's words) that can't steer a terminal."""
     return "".join(c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
-
-
-def duration(seconds: float) -> str:
-    """Such as 8.2 s, 3 min 05 s, 2 h 10 min."""
-    if seconds < 60:
-        return f"{seconds:.1f} s"
-    minutes, rest = divmod(round(seconds), 60)
-    if minutes < 60:
-        return f"{minutes} min {rest:02d} s"
-    return f"{minutes // 60} h {minutes % 60:02d} min"
-
-
-def counted(number: int, noun: str) -> str:
-    """A number with its noun: 1 file, 2 files."""
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:

@@ -3,13 +3,10 @@
 import os
 import subprocess
 import tempfile
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from difflib import unified_diff
-from enum import StrEnum
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
-import msgspec
 import typer
 
 from codeconvoy.orchestrator.cli.common import (
@@ -34,10 +31,11 @@ from codeconvoy.orchestrator.jobs.by_hand import (
     open_conflicts,
     open_up,
     pick,
-    propose,
-    publish_commit,
+    purpose_of,
+    resolve_as,
     take,
 )
+from codeconvoy.orchestrator.jobs.conflict_sides import Side, deleted_by, side_diffs
 from codeconvoy.orchestrator.jobs.submit import user_name
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
@@ -45,7 +43,6 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.standalone import merge_files
 from codeconvoy.workers.resolution.three_way import Clash
-from codeconvoy.workers.source_code.charset import as_utf_8
 
 ConflictArgument = Annotated[
     str,
@@ -60,13 +57,6 @@ OnlyIn = Annotated[
 ]
 FILES_SHOWN = 3
 T = TypeVar("T")
-
-
-class Side(StrEnum):
-    """Who wins where both sides have changed the same lines."""
-
-    OURS = "ours"
-    THEIRS = "theirs"
 
 
 def list_conflicts(output: OutputOption = Output.TEXT) -> None:
@@ -124,7 +114,8 @@ def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspa
     clashes = opened.merged.clashes
     if output is Output.JSON:
         files = [
-            {"path": clash.path, "reason": clash.reason, "diffs": dict(_diffs(clash))} for clash in clashes
+            {"path": clash.path, "reason": clash.reason, "diffs": dict(side_diffs(clash))}
+            for clash in clashes
         ]
         print_json(conflict_json(opened.conflict) | {"summary": opened.proposed.summary, "files": files})
         return
@@ -138,38 +129,13 @@ def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspa
         console.print(plain(f"\n{clash.path}: {clash.reason}"))
         if side := deleted_by(opened, clash):
             console.print(f"{side} deleted or renamed it: --take {side} leaves it so")
-        for side, lines in _diffs(clash):
+        for side, lines in side_diffs(clash):
             console.print(f"--- {side}")
             for line in lines:
                 console.print(plain(line), style=_STYLES.get(line[:1], ""))
 
 
 _STYLES = {"+": "green", "-": "red", "@": "cyan"}
-
-
-def purpose_of(opened: Opened) -> str:
-    """What the author of a proposal wanted, in a line: many agents' programs report nothing."""
-    return first_line(opened.proposed.summary) or first_line(opened.proposed.terms.goal.strip())
-
-
-def deleted_by(opened: Opened, clash: Clash) -> Side | None:
-    """The side that has deleted a file which the other one has changed."""
-    if clash.sides is not None:  # it may have another name there
-        return None
-    is_ours, is_theirs = clash.path in opened.sides.ours, clash.path in opened.sides.theirs
-    return None if is_ours == is_theirs else Side.THEIRS if is_ours else Side.OURS
-
-
-def _diffs(clash: Clash) -> Iterator[tuple[Side, Sequence[str]]]:
-    """What each side has done to the base, as lines of a unified diff."""
-    if clash.sides is not None:
-        yield Side.OURS, _diff(clash.sides.base, clash.sides.ours)
-        yield Side.THEIRS, _diff(clash.sides.base, clash.sides.theirs)
-
-
-def _diff(before: bytes | None, after: bytes | None) -> Sequence[str]:
-    old, new = (as_utf_8(side or b"").decode("utf-8", "replace").splitlines() for side in (before, after))
-    return list(unified_diff(old, new, lineterm="", n=1))[2:]
 
 
 def resolve(
@@ -211,12 +177,7 @@ def resolve(
         else:
             choice = _file_choice(opened, content) if content is not None else _tool_choice(merge_tool)
             proposed = choose(opened, choice, force=force)
-        user = user_name()
-        signed = msgspec.structs.replace(
-            proposed, agent_id=user, summary=f"{purpose_of(opened)} (resolved by {user})"
-        )
-        answer = await propose(fleet, parts, opened.conflict, signed)
-        return answer, await publish_commit(fleet, opened.conflict, answer)
+        return await resolve_as(fleet, parts, opened, proposed, user_name())
 
     answer, published = _with_conflict(conflict, workspace, work)
     if output is Output.JSON:

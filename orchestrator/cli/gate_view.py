@@ -46,18 +46,6 @@ def running_checks(job: JobState, gate: GateState | None) -> list[str]:
     return [_describe_run(job, run) for run in gate.running] if gate is not None else []
 
 
-def queue_places(gate: GateState | None) -> dict[str, str]:
-    """Return what each queued task waits for, by its id."""
-    if gate is None:
-        return {}
-    checked = {task for run in gate.running for task in run.tasks}
-    return {
-        entry.task_id: f"{place} of {len(gate.queue)} at the gate"
-        + ", being checked" * (entry.task_id in checked)
-        for place, entry in enumerate(gate.queue, 1)
-    }
-
-
 def gate_summary(job: JobState, gate: GateState | None) -> Iterator[tuple[str, str]]:
     """Yield the rows of a job's summary about what has passed the check, and where the rest is."""
     if job.tally.failed_checks:

@@ -33,7 +33,9 @@ from codeconvoy.orchestrator.jobs.job_results import (
     trouble_of,
     troubles_of,
 )
-from codeconvoy.schemas.budget import NANO, dollars, has_cap, of_budget
+from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds as elapsed_seconds
+from codeconvoy.orchestrator.jobs.spending import budget_line as budget_line
+from codeconvoy.schemas.budget import NANO, dollars, has_cap
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.preflight import is_preflight, preflight_of
@@ -75,11 +77,6 @@ def unique_length(ids: Sequence[str]) -> int:
     return next((n for n in lengths if len({one[:n] for one in ids}) == apart), lengths.stop)
 
 
-def elapsed_seconds(job: JobState, now: int) -> float:
-    """From the submission to the last fact of a job that has ended, or to `now` (milliseconds)."""
-    return max(0, (job.updated_at if job.ended else now) - job.submitted_at) / 1000
-
-
 def spent(job: JobState) -> dict[str, float] | None:
     """What a job's model calls have cost, in the units of its budget, and how many there were; None for a
     job without one: nobody counts. Calls of which nobody knows count in full."""
@@ -93,21 +90,6 @@ def spent(job: JobState) -> dict[str, float] | None:
         "calls": job.ledger.calls,
         "assumed_usd": sum(job.ledger.assumed.values()) / NANO,
     }
-
-
-def budget_line(job: JobState) -> str:
-    """What is spent of a job's budget, with what calls in flight may cost; empty where it has none."""
-    if job.spec is None or not has_cap(job.spec.budget):
-        return ""
-    ledger = job.ledger
-    parts = [of_budget(ledger.spent, job.spec.budget)]
-    if assumed := sum(ledger.assumed.values()):
-        parts.append(f"{dollars(assumed / NANO)} of it assumed")
-    if ledger.open:
-        held = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
-        amount = dollars(held) if held else "more"
-        parts.append(f"{amount} held for {counted(len(ledger.open), 'unfinished call')}")
-    return ", ".join(parts)
 
 
 def unit_counts(job: JobState) -> dict[str, int]:

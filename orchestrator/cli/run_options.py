@@ -8,9 +8,10 @@ from pathlib import Path
 
 import msgspec
 
-from codeconvoy.orchestrator.cli.starting_point import choose_ref, project_defaults, starting_point
-from codeconvoy.orchestrator.jobs.job_file import load, spec_of_goals
-from codeconvoy.orchestrator.jobs.plans import to_be_planned
+from codeconvoy.orchestrator.cli.common import print_note
+from codeconvoy.orchestrator.cli.starting_point import project_defaults, starting_point
+from codeconvoy.orchestrator.jobs.job_file import load
+from codeconvoy.orchestrator.project.goals import choose_ref, job_of_goals
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import AcceptSpec, JobSpec
 from codeconvoy.schemas.paths import check_workspace
@@ -87,7 +88,9 @@ def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
         raise BadInput("JOB.yaml", "--check-report and --recheck need --agent", remedy)
     spec = load(path)
     include = options.include_uncommitted
-    ref = choose_ref(spec.repository, spec.ref, cache, include_uncommitted=include, job_file=path.resolve())
+    ref = choose_ref(
+        spec.repository, spec.ref, cache, print_note, include_uncommitted=include, job_file=path.resolve()
+    )
     return msgspec.structs.replace(spec, ref=ref, parallel=options.parallel or spec.parallel)
 
 
@@ -124,25 +127,7 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
         budget=options.budget,
         parallel=options.parallel,
     )
-    spec = spec_of_goals(
-        Path(start.repository),
-        goals,
-        chosen.agents,
-        check=chosen.check,
-        prepare=chosen.prepare,
-        usd=chosen.budget,
-        workspace=options.workspace,
-    )
-    if options.plan:
-        spec = to_be_planned(spec, chosen.agents)
-    return msgspec.structs.replace(
-        spec,
-        ref=start.ref,
-        directory=start.directory,
-        parallel=chosen.parallel,
-        check_report=chosen.check_report,
-        recheck=chosen.recheck,
-    )
+    return job_of_goals(start, chosen, goals, workspace=options.workspace, plan=options.plan)
 
 
 def _is_meant_as_file(argument: str) -> bool:

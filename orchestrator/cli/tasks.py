@@ -23,7 +23,7 @@ from codeconvoy.orchestrator.cli.common import (
     text_json,
     with_fleet,
 )
-from codeconvoy.orchestrator.cli.gate_view import gate_lines, queue_places
+from codeconvoy.orchestrator.cli.gate_view import gate_lines
 from codeconvoy.orchestrator.cli.job_view import question_lines, unique_length
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
@@ -31,7 +31,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, follow_transcript, turns_of
 from codeconvoy.orchestrator.jobs.arbitration import votes_on
 from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue, reviewed_patch
-from codeconvoy.orchestrator.jobs.gate_status import read_gate
+from codeconvoy.orchestrator.jobs.gate_status import queue_places, read_gate
 from codeconvoy.orchestrator.jobs.job_results import (
     agents_at_work,
     answer_of,
@@ -40,10 +40,10 @@ from codeconvoy.orchestrator.jobs.job_results import (
     needs_of,
     trouble_of,
 )
+from codeconvoy.orchestrator.jobs.spending import cost_of
 from codeconvoy.orchestrator.local.leases import has_fleet
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.workspace.state import GateState
@@ -336,12 +336,6 @@ def _call_line(turn: ModelCall) -> str:
         parts.append(f"{'nothing paid, ' if call.recorded else ''}{cost_of(usage)}{guessed}")
     parts.append(f"sha256 {call.prompt[:SHORT]}" + ("" if turn.prompt else " (not kept any more)"))
     return "  " + "  ".join(parts)
-
-
-def cost_of(usage: Usage) -> str:
-    """What a call has cost: only tokens, if it was free or its price is not known."""
-    money = f"${usage.cost_usd:.4f}, " if usage.cost_usd else ""
-    return f"{money}{usage.tokens_in} tokens in ({usage.tokens_cached} cached), {usage.tokens_out} out"
 
 
 def _text_lines(turn: ModelCall) -> Iterator[str]:

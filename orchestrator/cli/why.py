@@ -25,12 +25,13 @@ from codeconvoy.orchestrator.cli.inspect import (
     reader_of,
     when,
 )
-from codeconvoy.orchestrator.cli.tasks import cost_of, turn_json, turn_lines
+from codeconvoy.orchestrator.cli.tasks import turn_json, turn_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.history.branches import change_on_branch
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.history.history import Causes, causes_of, change_at, locate
 from codeconvoy.orchestrator.jobs.job_results import goal_of
+from codeconvoy.orchestrator.jobs.spending import cost_of
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event

@@ -4,7 +4,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import takewhile
+from io import BytesIO
+from itertools import pairwise, takewhile
 
 import pygit2
 from pygit2.enums import DiffOption
@@ -229,27 +230,19 @@ def writer_of(contents: Sequence[bytes], line: int) -> int:
         contents: all versions, the first one first.
         line: from 1.
     """
-    for index in range(len(contents) - 1, 0, -1):
-        before = _line_before(contents[index - 1], contents[index], line)
-        if before is None:
-            return index
-        line = before
-    return 0
+    return writers_of(contents)[:line][-1]  # to git, a carriage return alone does not end a line
 
 
-def _line_before(old: bytes, new: bytes, line: int) -> int | None:
-    """Where a line of `new` was in `old`; None if it is new."""
-    shift = 0
-    patch = pygit2.Patch.create_from(old, new, flag=DiffOption.FORCE_TEXT, context_lines=0)
-    for hunk in patch.hunks:
-        # Of a hunk that only removes lines, `new_start` is the line before them.
-        last = hunk.new_start + max(hunk.new_lines - 1, 0)
-        if line < hunk.new_start or (not hunk.new_lines and line == last):
-            break
-        if hunk.new_lines and line <= last:
-            return None
-        shift += hunk.old_lines - hunk.new_lines
-    return line + shift
+def writers_of(contents: Sequence[bytes]) -> list[int]:
+    """For each line of the last version, the index of the version that brought it."""
+    writers = [0] * len(BytesIO(contents[0]).readlines())
+    for index, (old, new) in enumerate(pairwise(contents), 1):
+        patch = pygit2.Patch.create_from(old, new, flag=DiffOption.FORCE_TEXT, context_lines=0)
+        for hunk in reversed(patch.hunks):
+            # Of a hunk that only adds lines, `old_start` is the line before them.
+            first = hunk.old_start - bool(hunk.old_lines)
+            writers[first : first + hunk.old_lines] = [index] * hunk.new_lines
+    return writers
 
 
 def tests_for(job: JobState | None, path: str) -> Sequence[str]:

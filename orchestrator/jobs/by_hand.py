@@ -69,6 +69,12 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
     waiting = [conflict_of(job, state) for job in jobs for state in job.tasks.values() if waits(state)]
     log = RecordReader(fleet.bus.reader(), fleet.codec, fleet.topics)
     found = [one if one.path else await _with_files(log, one) for one in waiting]
+    return [*found, *await conflicts_without_job(fleet)]
+
+
+async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
+    """The conflicts of commits that could not be taken in, and of rescued drafts."""
+    found = []
     store, prefix = fleet.store(WORKSPACES), round_field("", "")[:-1]
     for number in range(fleet.topics.partitions):
         async for name, raw in store.scan(number, prefix):
@@ -258,6 +264,26 @@ def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapp
         role=PERSON,
         usage=None,
     )
+
+
+def purpose_of(opened: Opened) -> str:
+    """What the author of a proposal wanted, in a line: many agents' programs report nothing."""
+    return (opened.proposed.summary or opened.proposed.terms.goal.strip()).partition("\n")[0]
+
+
+async def resolve_as(
+    fleet: Fleet, parts: WorkerParts, opened: Opened, proposed: Proposed, user: str
+) -> tuple[Answer, str]:
+    """Propose a resolution in a person's name. Return its answer, and what `publish_commit` returns.
+
+    Raises:
+        Unavailable: there is no answer in time.
+    """
+    signed = msgspec.structs.replace(
+        proposed, agent_id=user, summary=f"{purpose_of(opened)} (resolved by {user})"
+    )
+    answer = await propose(fleet, parts, opened.conflict, signed)
+    return answer, await publish_commit(fleet, opened.conflict, answer)
 
 
 async def propose(fleet: Fleet, parts: WorkerParts, conflict: OpenConflict, proposed: Proposed) -> Answer:

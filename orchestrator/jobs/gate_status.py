@@ -34,3 +34,15 @@ def gate_json(gate: GateState | None) -> dict[str, Any] | None:
         "flaky": gate.flaky,
         "flaky_tests": gate.flaky_tests,
     }
+
+
+def queue_places(gate: GateState | None) -> dict[str, str]:
+    """Return what each queued task waits for, by its id."""
+    if gate is None:
+        return {}
+    checked = {task for run in gate.running for task in run.tasks}
+    return {
+        entry.task_id: f"{place} of {len(gate.queue)} at the gate"
+        + ", being checked" * (entry.task_id in checked)
+        for place, entry in enumerate(gate.queue, 1)
+    }

@@ -176,3 +176,8 @@ def files_approved(job: JobState) -> tuple[int, int]:
 def tests_of(job: JobState) -> KeptTests:
     """The tests that were asked for, and what became of them."""
     return kept_tests(job.units.values())
+
+
+def elapsed_seconds(job: JobState, now: int) -> float:
+    """From the submission to the last fact of a job that has ended, or to `now` (milliseconds)."""
+    return max(0, (job.updated_at if job.ended else now) - job.submitted_at) / 1000

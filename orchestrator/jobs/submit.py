@@ -105,10 +105,11 @@ def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, 
     return planned_tasks(spec, Imported(commit=commit, files=files, absent=tuple(selection.absent)))
 
 
-async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False) -> str:
+async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "") -> str:
     """Submit a job and wait for the answer; gives the job's id.
 
-    If the fleet has the job, but takes long to read its repository, the answer is not waited for.
+    If the fleet has the job, but takes long to read its repository, the answer is not waited for. A job that
+    is submitted again under the same `key` is not started twice.
 
     Raises:
         BadInput: the job is refused.
@@ -116,7 +117,7 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False) -> s
         TooLarge: the job does not fit a record.
     """
     # If two users retry a job at the same moment, its work is still paid for once.
-    key = f"retry-{spec.retry.job}" if spec.retry.job else spec.retry.follow_up or uuid.uuid4().hex
+    key = f"retry-{spec.retry.job}" if spec.retry.job else spec.retry.follow_up or key or uuid.uuid4().hex
     job_id, seconds = ids.job_id(key.encode(), 0, 0), START_SECONDS if is_starting else ANSWER_SECONDS
     accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds)
     if accepted is None and not await _is_known(fleet, job_id):

@@ -56,7 +56,7 @@ class HeldProposals:
             SeenFile(edit.path, edit.result, content=old.content if _keeps_content(edit) else edit.content)
             for edit, old in zip(proposed.edits, before, strict=True)
         ]
-        return await asyncio.to_thread(_compare, before, after)
+        return await asyncio.to_thread(compare_files, before, after)
 
     async def release(self, task: Task, approval: Approval) -> Proposed:
         """Return an accepted proposal in the form that can land."""
@@ -78,10 +78,10 @@ async def change_of_file(files: FileReader, task: Task, since: int, until: int) 
     """Return how the file of a task differs between two snapshots."""
     versions = [await files.version(task.workspace, task.path, number) for number in (since, until)]
     before, after = await files.fill(task.workspace, versions)
-    return await asyncio.to_thread(_compare, [before], [after])
+    return await asyncio.to_thread(compare_files, [before], [after])
 
 
-def _compare(before: Sequence[SeenFile], after: Sequence[SeenFile]) -> WholeChange:
+def compare_files(before: Sequence[SeenFile], after: Sequence[SeenFile]) -> WholeChange:
     """Compare two versions of the same files."""
     with object_store() as store:
         for file in (*before, *after):

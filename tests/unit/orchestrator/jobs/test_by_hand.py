@@ -9,7 +9,7 @@ from typing import cast
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.cli.conflicts import deleted_by, files_of, purpose_of
+from codeconvoy.orchestrator.cli.conflicts import files_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
@@ -23,8 +23,10 @@ from codeconvoy.orchestrator.jobs.by_hand import (
     open_conflicts,
     open_up,
     pick,
+    purpose_of,
     take,
 )
+from codeconvoy.orchestrator.jobs.conflict_sides import deleted_by
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy

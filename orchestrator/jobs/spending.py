@@ -1,0 +1,27 @@
+"""Describes what a job and its model calls have cost."""
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.schemas.budget import NANO, dollars, has_cap, of_budget
+from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.job.state import JobState
+
+
+def budget_line(job: JobState) -> str:
+    """What is spent of a job's budget, with what calls in flight may cost; empty where it has none."""
+    if job.spec is None or not has_cap(job.spec.budget):
+        return ""
+    ledger = job.ledger
+    parts = [of_budget(ledger.spent, job.spec.budget)]
+    if assumed := sum(ledger.assumed.values()):
+        parts.append(f"{dollars(assumed / NANO)} of it assumed")
+    if ledger.open:
+        held = (ledger.total.nano_usd - ledger.spent.nano_usd) / NANO
+        amount = dollars(held) if held else "more"
+        parts.append(f"{amount} held for {counted(len(ledger.open), 'unfinished call')}")
+    return ", ".join(parts)
+
+
+def cost_of(usage: Usage) -> str:
+    """What a call has cost: only tokens, if it was free or its price is not known."""
+    money = f"${usage.cost_usd:.4f}, " if usage.cost_usd else ""
+    return f"{money}{usage.tokens_in} tokens in ({usage.tokens_cached} cached), {usage.tokens_out} out"

@@ -1,8 +1,10 @@
 """Has a coding agent do the tasks of its role. To add a kind of work, add a row to `ASSIGNMENTS`."""
 
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 
+from msgspec.structs import replace
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
@@ -47,7 +49,9 @@ class CodingAgentTasks(Executor):
         try:
             await self._tools.activities.write(task.task_id, Activity())
             async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:
-                return await ASSIGNMENTS[type(task.work)](AgentRuns(self._tools, task, log))
+                began = time.monotonic()
+                proposed = await ASSIGNMENTS[type(task.work)](AgentRuns(self._tools, task, log))
+                return replace(proposed, seconds=time.monotonic() - began)
         except CallFailed as failed:
             if failed.failure is Failure.QUOTA:
                 self._unpaid.append((task.job_id, failed.reason))

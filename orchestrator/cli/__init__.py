@@ -25,6 +25,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "init": ("init",),
     "up": ("up",),
     "jobs": ("run", "submit", "watch", "jobs", "cancel"),
+    "board": ("board",),
     "plan": ("plan",),
     "retry": ("retry",),
     "tasks": ("tasks", "task"),

@@ -20,8 +20,9 @@ from codeconvoy.orchestrator.cli.common import (
     stdout,
     with_fleet,
 )
-from codeconvoy.orchestrator.cli.inspect import SHORT, first_line, reader_of, when
+from codeconvoy.orchestrator.cli.inspect import SHORT, first_line, when
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.jobs.by_hand import (
     Choice,

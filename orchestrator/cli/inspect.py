@@ -3,7 +3,6 @@
 import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from functools import partial
 from typing import Annotated, Any
 
 import msgspec
@@ -21,7 +20,7 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.history.history import change_at, events_of, locate, versions_of, with_contents
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import (
@@ -34,7 +33,6 @@ from codeconvoy.schemas.events import (
     ReviewSubmitted,
     TestExecuted,
 )
-from codeconvoy.workers.bus.dead_letter import skipped_points
 from codeconvoy.workers.projection.protocol import SeenFile
 
 SHORT = 8
@@ -182,12 +180,6 @@ def first_line(text: str) -> str:
 def when(milliseconds: int) -> str:
     """A time stamp for people."""
     return datetime.fromtimestamp(milliseconds / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-
-
-def reader_of(fleet: Fleet) -> LogReader:
-    """The logs of a fleet; the bus closes its reader."""
-    skipped = partial(skipped_points, fleet.bus, fleet.topics.dead_letters)
-    return LogReader(fleet.bus.reader(), fleet.codec, fleet.topics, skipped=skipped)
 
 
 def register(app: typer.Typer) -> None:

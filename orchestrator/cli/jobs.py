@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.live import Live
 
 from codeconvoy.orchestrator.cli import job_view
+from codeconvoy.orchestrator.cli.board import board_of_run
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
@@ -183,9 +184,14 @@ def resume(job_id: str, spec: JobSpec, output: Output) -> None:
 
 def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output) -> JobState:
     async def work(fleet: Fleet) -> JobState:
-        return await attend(fleet, begin(fleet), lambda job_id: _watch(fleet, job_id, output), then)
+        return await attend(
+            fleet, show_link(begin(fleet)), lambda job_id: _watch(fleet, job_id, output), then
+        )
 
-    with running_fleet(load_settings(), roles_asked(spec), spec.parallel) as then:
+    with (
+        running_fleet(load_settings(), roles_asked(spec), spec.parallel) as then,
+        board_of_run() as show_link,
+    ):
         ended = with_fleet(work, prepares=True)
     _exit_with(ended)
     return ended

@@ -18,6 +18,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
+from codeconvoy.orchestrator.cli.board import standing_board
 from codeconvoy.orchestrator.cli.common import Panel, plain, print_note, stdout
 from codeconvoy.orchestrator.cli.own_fleet import resumed_jobs
 from codeconvoy.orchestrator.cli.processes import SupervisedOption, call_at_end_of_input
@@ -113,6 +114,8 @@ def up(
         connection = bring_up(settings, FORCES[broker], partial(console.print, soft_wrap=True), stack)
         environment = child_environment(settings, connection)
         _tell(console, settings, connection, left)
+        board = stack.enter_context(standing_board(settings_at(settings, connection)))
+        console.print(f"Board: {board.to()}", soft_wrap=True)
         redis = asyncio.run(look_at_redis(connection.redis, connection.prefix))
         if redis.grade is Grade.BAD:  # the fleet waits until it is mended
             console.print(f"{plain(redis.says)} {plain(redis.remedy)}", soft_wrap=True)

@@ -22,11 +22,11 @@ from codeconvoy.orchestrator.cli.inspect import (
     WorkspaceOption,
     about,
     first_line,
-    reader_of,
     when,
 )
 from codeconvoy.orchestrator.cli.tasks import turn_json, turn_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.history.branches import change_on_branch
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.history.history import Causes, causes_of, change_at, locate

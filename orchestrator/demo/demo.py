@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.audit.audit import audit
 from codeconvoy.orchestrator.audit.report import Report
 from codeconvoy.orchestrator.cli import INTERRUPTED, job_view, report, report_bug, set_up_output
 from codeconvoy.orchestrator.cli.audit import show, sources_of
+from codeconvoy.orchestrator.cli.board import passing_board
 from codeconvoy.orchestrator.cli.common import plain, stdout
 from codeconvoy.orchestrator.cli.job_view import Look
 from codeconvoy.orchestrator.cli.jobs import follow
@@ -48,11 +49,12 @@ from codeconvoy.orchestrator.local.local_fleet import (
 )
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
-from codeconvoy.schemas.errors import ConvoyError, Unavailable
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.written_tests import KeptTests
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
 HERE = Path(__file__).resolve().parent
@@ -89,8 +91,14 @@ def demo(
         services = fleet_services(settings.data.resolve(), sorted(roles), 1)
         has_mock = connection.embedded and broker is BrokerChoice.AUTO
         lacking = partial(lacks, _sandbox_problem(), no_kafka=has_mock)
+        board = stack.enter_context(passing_board(settings_at(settings, connection), _refuse_job))
+        console.print(f"Watch it in a browser: {board.to()}", soft_wrap=True)
         done = asyncio.run(_run(settings, connection, services, looked, console, lacking))
     raise typer.Exit(done)
+
+
+def _refuse_job(spec: JobSpec) -> None:
+    raise BadInput("job", "the demo's fleet stops with the demo", "Run `convoy board` in your own repository")
 
 
 def _prepare(home: Path) -> Path:

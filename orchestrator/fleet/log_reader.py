@@ -6,14 +6,17 @@ grow with the log.
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from functools import partial
 from typing import TypeVar
 
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Unavailable, Undecodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import Topics, partition_of
+from codeconvoy.workers.bus.dead_letter import skipped_points
 from codeconvoy.workers.bus.protocol import Reader, Record, TopicPartition
 from codeconvoy.workers.bus.records import decoded
 
@@ -127,3 +130,9 @@ class LogReader:
     async def is_skipped(self, record: Record) -> bool:
         """Whether an operator has skipped the record for all readers."""
         return (record.topic, record.partition, record.offset) in await self._skipped()
+
+
+def reader_of(fleet: Fleet) -> LogReader:
+    """The logs of a fleet; the bus closes its reader."""
+    skipped = partial(skipped_points, fleet.bus, fleet.topics.dead_letters)
+    return LogReader(fleet.bus.reader(), fleet.codec, fleet.topics, skipped=skipped)

@@ -138,6 +138,8 @@ class Settings(BaseSettings):
     """Port of /metrics and /healthz; 0: a free one."""
     metrics_host: str = "127.0.0.1"
     """Address that they listen on; in a container 0.0.0.0."""
+    board_token: SecretStr | None = None
+    """The token that the board asks for; if unset, each board makes a random one."""
     schema_registry: str = ""
     """URL of a schema registry; empty: single-object framing, which needs none."""
     group_protocol: Literal["classic", "consumer"] = "classic"

@@ -1,0 +1,134 @@
+"""The page of a conflict: both sides with their purposes, and an editor for the result."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from codeconvoy.orchestrator.board.diffs import ShownDiff, file_diff
+from codeconvoy.orchestrator.board.forms import Form
+from codeconvoy.orchestrator.board.pages.change import shown_diffs
+from codeconvoy.orchestrator.board.text import displayed
+from codeconvoy.orchestrator.board.visit import NotFound, PageView, Visit
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
+from codeconvoy.orchestrator.jobs.by_hand import (
+    Opened,
+    conflict_of,
+    conflicts_without_job,
+    open_up,
+    purpose_of,
+    waits,
+)
+from codeconvoy.orchestrator.jobs.conflict_sides import Side, deleted_by, side_diffs
+from codeconvoy.orchestrator.jobs.submit import SOURCE
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.resolution.standalone import mark_conflicts
+from codeconvoy.workers.resolution.three_way import Clash
+
+MAX_EDITED_BYTES = 1_000_000
+CONTEXT_LINES = 3
+
+
+@dataclass(frozen=True, slots=True)
+class ShownClash:
+    """A file that both sides have changed."""
+
+    clash: Clash
+    deleted_by: Side | None
+    sides: dict[Side, Sequence[ShownDiff]]
+    text: str
+    """Both sides between git's markers."""
+    obstacle: str
+    """Why it can't be edited in a browser; empty if it can."""
+
+
+async def show(visit: Visit) -> PageView:
+    """Read the page of a conflict."""
+    opened, jobs = await find_conflict(visit), await visit.jobs()
+    conflict, paths = opened.conflict, {clash.path for clash in opened.merged.clashes}
+    since = await visit.fleet.workspaces().changes(
+        conflict.workspace, opened.proposed.snapshot, opened.sides.now.number
+    )
+    changes = [change for change in since if any(file.path in paths for file in change.files)]
+    tasks = {task_id: state for job in jobs for task_id, state in job.tasks.items()}
+    clashes = [await asyncio.to_thread(_shown, visit, opened, clash) for clash in opened.merged.clashes]
+    values = {
+        "conflict": conflict,
+        "proposed": opened.proposed,
+        "purpose": purpose_of(opened),
+        "state": tasks.get(conflict.task_id),
+        "ours": [(change, tasks.get(change.task_id)) for change in changes],
+        "clashes": clashes,
+        "can_edit": bool(clashes) and not any(one.obstacle for one in clashes),
+        "version": version_of(opened),
+    }
+    return PageView("conflict.html", "Conflict", values)
+
+
+async def find_conflict(visit: Visit) -> Opened:
+    """Read the conflict that the URL names.
+
+    Raises:
+        NotFound: no such conflict waits for a person.
+    """
+    fleet, workspace, task_id = visit.fleet, visit.given["workspace"], visit.given["task"]
+    states = ((job, job.tasks.get(task_id)) for job in await visit.jobs())
+    waiting = [conflict_of(job, state) for job, state in states if state is not None and waits(state)]
+    for conflict in waiting or await conflicts_without_job(fleet):
+        if (conflict.workspace, conflict.task_id) == (workspace, task_id):
+            view = await fleet.workspaces().view(workspace)
+            log = reader_of(fleet)
+            read = partial(open_up, log, WorkerParts.of(fleet, SOURCE), conflict)
+            return await visit.from_log(("conflict", task_id), (conflict, view and view.changes), read)
+    raise NotFound("conflict", "it does not wait for a person", "It may be resolved already")
+
+
+def version_of(opened: Opened) -> str:
+    """Identify what a person has seen of a conflict. Changes of other files don't matter."""
+    entries = [(clash.path, opened.sides.ours.get(clash.path)) for clash in opened.merged.clashes]
+    return ids.derived("conflict", opened.conflict.round, repr(entries))
+
+
+def edited_content(opened: Opened, form: Form, redact: Redact, clash: Clash) -> bytes:
+    """Return the content that a form has for a file, with the file's own line ends.
+
+    Raises:
+        BadInput: the form lacks it, or the file can't be edited in a browser.
+    """
+    marked, name = _marked(clash), f"file-{opened.merged.clashes.index(clash)}"
+    if obstacle := _obstacle(marked, redact) or ("" if form.has(name) else "the form has no content for it"):
+        raise BadInput(clash.path, obstacle, "Take one side, or use `convoy conflicts resolve`")
+    return form.text(name).replace("\n", "\r\n" if b"\r\n" in marked else "\n").encode()
+
+
+def _shown(visit: Visit, opened: Opened, clash: Clash) -> ShownClash:
+    sides = {
+        side: shown_diffs(visit, [file_diff(clash.path, "".join(f"{line}\n" for line in lines))])
+        for side, lines in side_diffs(clash, CONTEXT_LINES)
+    }
+    marked = _marked(clash)
+    obstacle = _obstacle(marked, visit.fleet.redact) if clash.sides else "it can't be merged line by line"
+    return ShownClash(clash, deleted_by(opened, clash), sides, "" if obstacle else marked.decode(), obstacle)
+
+
+def _marked(clash: Clash) -> bytes:
+    sides = clash.sides
+    return mark_conflicts(sides.base, sides.ours or b"", sides.theirs or b"") if sides else b""
+
+
+def _obstacle(content: bytes, redact: Redact) -> str:
+    """Return why a content would not come back from a browser as it is."""
+    if len(content) > MAX_EDITED_BYTES:
+        return f"it has more than {MAX_EDITED_BYTES:,} bytes"
+    try:
+        text = content.decode()
+    except UnicodeDecodeError:
+        return "it is not UTF-8"
+    if displayed(text, redact) != text:
+        return "it holds a secret or control characters"
+    if "\r" in text and not text.count("\r") == text.count("\r\n") == text.count("\n"):
+        return "it has mixed line ends"
+    return ""

@@ -1,0 +1,35 @@
+"""The first page: what needs a person, and all jobs."""
+
+from functools import partial
+
+from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, continuations, needs_of_job
+from codeconvoy.orchestrator.board.visit import QUIET_SECONDS, Paged, PageView, Visit
+from codeconvoy.orchestrator.jobs.by_hand import conflicts_without_job
+
+JOBS_PER_PAGE = 50
+RECENT_MS = 24 * 3_600_000
+"""The failures of a job that ended earlier are shown only on its own page."""
+CLOCK_SECONDS = 1.0
+
+
+async def show(visit: Visit) -> PageView:
+    """Read the first page."""
+    jobs, fleet = await visit.jobs(), visit.fleet
+    continued, since = continuations(jobs), fleet.now() - RECENT_MS
+    recent = [job for job in jobs if job.spec and (not job.ended or job.updated_at > since)]
+    needs = [found for job in recent if (found := await needs_of_job(visit, job, continued))]
+    conflicts = await visit.session.cached(
+        "conflicts", visit.offsets.workspaces, partial(conflicts_without_job, fleet)
+    )
+    count = sum(map(len, needs)) + len(conflicts)
+    paged = Paged.of(len(jobs), JOBS_PER_PAGE, visit.number("page", 1))
+    values = {
+        "needs": sorted(needs, key=lambda one: one.job.ended),
+        "other_conflicts": conflicts,
+        "count": count,
+        "max_failed": MAX_FAILED,
+        "jobs": sorted(jobs, key=lambda job: job.ended)[paged.first : paged.end],
+        "paged": paged,
+    }
+    seconds = QUIET_SECONDS if all(job.ended for job in jobs) else CLOCK_SECONDS
+    return PageView("overview.html", f"({count}) Needs you" if count else "Jobs", values, seconds)

@@ -1,0 +1,134 @@
+"""The page of a task: its conversation, diff, reviews and output."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from codeconvoy.orchestrator.board.diffs import FileDiff, file_diff, split_diff
+from codeconvoy.orchestrator.board.pages.change import read_diff, shown_diffs
+from codeconvoy.orchestrator.board.pages.lanes import read_lane, read_sources
+from codeconvoy.orchestrator.board.pages.needs import can_rescue, continuations, is_rescued
+from codeconvoy.orchestrator.board.text import task_title, terminal_text
+from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
+from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
+from codeconvoy.orchestrator.history.conversations import turns_of
+from codeconvoy.orchestrator.jobs.arbitration import open_decisions, votes_on
+from codeconvoy.orchestrator.jobs.by_hand import waits
+from codeconvoy.orchestrator.jobs.drafts import patch_of, reviewed_patch
+from codeconvoy.orchestrator.jobs.gate_status import read_gate
+from codeconvoy.orchestrator.jobs.job_results import answer_of
+from codeconvoy.orchestrator.jobs.submit import SOURCE
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.voting import ballots_of
+from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
+from codeconvoy.schemas.topics import partition_of
+from codeconvoy.schemas.votes import Ballot
+from codeconvoy.workers.tasks.command_outputs import read_output
+
+ENTRIES_PER_PAGE = 60
+MAX_OUTPUT_CHARS = 50_000
+
+
+async def show(visit: Visit) -> PageView:
+    """Read the page of a task."""
+    (job, state), fleet = await visit.task(), visit.fleet
+    task = state.task
+    sources = await read_sources(visit, job, await read_gate(fleet.workspaces(), job))
+    entries, _ = await fleet.prompts().transcript(task.workspace, task.task_id)
+    paged = Paged.of(len(entries), ENTRIES_PER_PAGE, visit.number("entries", len(entries)))
+    continued = continuations(await visit.jobs()) if job.ended else {}
+    # Drafts and outputs are on `results`, and nothing but that log shows that there are new ones.
+    version = (
+        task.round,
+        state.status,
+        visit.offsets.results[partition_of(task.task_id, fleet.topics.partitions)],
+    )
+    unread, diffs, outputs = "", list[tuple[str, int, Sequence[FileDiff]]](), list[tuple[int, str, bool]]()
+    try:
+        diffs = await _read_diffs(visit, job, state, version)
+        outputs = await visit.from_log(
+            ("output", task.task_id), visit.offsets.results, partial(_read_outputs, visit, task)
+        )
+    except ConvoyError as error:  # the rest of the page needs only Redis
+        unread = str(error)
+    lane = await read_lane(visit, sources, state)
+    steps = [
+        *((mark.at, mark.kind, mark.text) for mark in lane.marks),
+        *((span.start, span.phase, span.why) for span in lane.spans),
+    ]
+    is_author = isinstance(task.work, EditWork)
+    values = {
+        "job": job,
+        "state": state,
+        "lane": lane,
+        "history": sorted(steps, key=lambda step: step[0]),
+        "activity": sources.activities.get(task.task_id),
+        "answer": answer_of(state),
+        "decisions": [one for one in open_decisions(job) if task.task_id in (one.task_id, one.author)],
+        "has_conflict": waits(state),
+        "votes": votes_on(job, state) or _votes_on_file(job, state),
+        "entries": entries[max(0, paged.end - ENTRIES_PER_PAGE) : paged.end],
+        "paged": paged,
+        "calls": () if entries else await turns_of(fleet.prompts(), task.workspace, task.task_id),
+        "diffs": [(title, number, shown_diffs(visit, files)) for title, number, files in diffs],
+        "outputs": outputs,
+        "unread": unread,
+        "takes_messages": is_author and state.status not in (TaskStatus.CANCELLED, TaskStatus.SKIPPED),
+        "can_rescue": can_rescue(visit, state)
+        and any(not number for _, number, _ in diffs)
+        and not await is_rescued(visit, state),
+        "continued_by": continued.get(task.task_id) or continued.get(job.job_id),
+    }
+    is_quiet = not state.status.is_open and sources.is_complete and not unread
+    return PageView("task.html", task_title(state), values, QUIET_SECONDS if is_quiet else LIVE_SECONDS)
+
+
+def _votes_on_file(job: JobState, state: TaskState) -> Sequence[Ballot]:
+    """Return the votes of `pipeline.review`, which are about the task's file and not about its change."""
+    return ballots_of(
+        one for one in job.tasks.values() if state.unit and one.unit == state.unit and not one.author
+    )
+
+
+async def _read_diffs(
+    visit: Visit, job: JobState, state: TaskState, version: object
+) -> list[tuple[str, int, Sequence[FileDiff]]]:
+    """Return the diffs of a task's draft and changes: a title, the change's number or 0, and the files."""
+    task, found = state.task, list[tuple[str, int, Sequence[FileDiff]]]()
+    is_review = isinstance(task.work, ReviewWork)
+    if is_review or state.status is not TaskStatus.DONE:
+        files = await visit.from_log(("draft", task.task_id), version, partial(_read_draft, visit, state))
+        if files:
+            found.append(("The change under review" if is_review else "Draft", 0, files))
+    changes = (
+        await visit.fleet.workspaces().changes(task.workspace, job.since, state.change)
+        if state.changed
+        else ()
+    )
+    for change in reversed(changes):
+        if change.task_id == task.task_id:
+            found.append(
+                (f"Change {change.number}", change.number, await read_diff(visit, task.workspace, change))
+            )
+    return found
+
+
+async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
+    fleet = visit.fleet
+    try:
+        is_review = isinstance(state.task.work, ReviewWork)
+        patch = await (reviewed_patch(fleet, state) if is_review else patch_of(fleet, state.task))
+    except BadInput:  # it has none
+        return ()
+    lacking = (file_diff(path, "", f"not kept: {reason}") for path, reason in patch.missing.items())
+    return [*split_diff(patch.diff.decode(errors="replace")), *lacking]
+
+
+async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, str, bool]]:
+    """Return the round, the end of its output, and whether there is more."""
+    records, found = WorkerParts.of(visit.fleet, SOURCE).records, []
+    for round_ in range(task.round, 0, -1):
+        if text := visit.fleet.redact(terminal_text(await read_output(records, task.task_id, round_))):
+            found.append((round_, last_lines(text, MAX_OUTPUT_CHARS), len(text) > MAX_OUTPUT_CHARS))
+    return found

@@ -1,0 +1,67 @@
+"""Renders views as HTML. Every value passes the redactor, and is escaped."""
+
+from typing import Any
+
+import jinja2
+from jinja2.runtime import Context
+from markupsafe import Markup
+
+from codeconvoy.orchestrator.board import text, urls
+from codeconvoy.orchestrator.board.visit import PageView
+from codeconvoy.orchestrator.fleet.fleet import now_ms
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds
+from codeconvoy.orchestrator.jobs.spending import budget_line, cost_of
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.workers.redact import Redact
+
+
+class Renderer:
+    """The templates of a board."""
+
+    def __init__(self, redact: Redact, *, is_read_only: bool) -> None:
+        self.redact = redact
+
+        @jinja2.pass_context  # or Jinja would also apply it to constants when it compiles them
+        def finalize(context: Context, value: Any) -> Any:
+            if isinstance(value, Markup | int | float):
+                return value
+            return text.displayed(str(value), self.redact)
+
+        self._templates = jinja2.Environment(
+            loader=jinja2.PackageLoader(__package__),
+            autoescape=True,
+            finalize=finalize,
+            undefined=jinja2.StrictUndefined,
+            trim_blocks=True,
+            lstrip_blocks=True,
+            auto_reload=False,
+        )
+        helpers = (
+            *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
+            *(
+                text.first_line,
+                text.task_title,
+                text.job_title,
+                text.ago,
+                text.short_duration,
+                text.terminal_text,
+            ),
+            *(counted, dollars, budget_line, cost_of, elapsed_seconds),
+        )
+        self._templates.globals |= {helper.__name__: helper for helper in helpers}
+        self._templates.globals["can_act"] = not is_read_only
+
+    def content(self, view: PageView) -> str:
+        """Render the part of a page that changes."""
+        return self._templates.get_template(view.template).render(view.values, now=now_ms())
+
+    def title(self, view: PageView) -> str:
+        """Return the title of a page, as plain text."""
+        return f"{text.displayed(view.title, self.redact)[:100]} · codeconvoy"
+
+    def page(self, view: PageView, *, problem: str = "", is_live: bool = True) -> str:
+        """Render a whole page."""
+        return self._templates.get_template("page.html").render(
+            title=self.title(view), content=Markup(self.content(view)), problem=problem, is_live=is_live
+        )

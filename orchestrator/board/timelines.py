@@ -1,0 +1,63 @@
+"""Keeps the timelines of the jobs that are being looked at up to date, from the `jobs` log."""
+
+import asyncio
+from collections import OrderedDict
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.history.timeline import Timeline
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobFact
+
+MAX_TIMELINES = 20
+PATIENCE_SECONDS = 0.6
+"""How long a page waits for a timeline. It is then shown without the rest, which follows live."""
+
+
+@dataclass(slots=True)
+class _Reading:
+    timeline: Timeline
+    offset: int = 0
+    task: asyncio.Task[None] | None = None
+
+
+class Timelines:
+    """Reads each fact of a job once."""
+
+    def __init__(self, fleet: Fleet) -> None:
+        self._log = reader_of(fleet)
+        self._turn = asyncio.Lock()  # a reader has one position
+        self._jobs: OrderedDict[str, _Reading] = OrderedDict()
+
+    async def of(self, job: JobState) -> Timeline:
+        """Return the timeline of a job. It lacks facts if the log is long or the broker is slow.
+
+        Raises:
+            ConvoyError: reading the log has failed.
+        """
+        reading = self._jobs.setdefault(job.job_id, _Reading(Timeline(job.job_id)))
+        self._jobs.move_to_end(job.job_id)
+        if len(self._jobs) > MAX_TIMELINES:
+            self._jobs.popitem(last=False)
+        if reading.timeline.job.facts < job.facts:
+            if reading.task is None or reading.task.done():
+                reading.task = asyncio.create_task(self._catch_up(reading))
+                # If nobody waits for it any more, the next try raises the same error.
+                reading.task.add_done_callback(lambda task: task.cancelled() or task.exception())
+            for done in (await asyncio.wait([reading.task], timeout=PATIENCE_SECONDS))[0]:
+                done.result()
+        return reading.timeline
+
+    def cancel(self) -> None:
+        """Stop reading."""
+        for reading in self._jobs.values():
+            if reading.task is not None:
+                reading.task.cancel()
+
+    async def _catch_up(self, reading: _Reading) -> None:
+        log, job_id = self._log, reading.timeline.job.job_id
+        async with self._turn:
+            async for record, fact in log.of_key(log.topics.jobs, job_id, JobFact, reading.offset):
+                reading.timeline.add(fact)
+                reading.offset = record.offset + 1

@@ -1,0 +1,149 @@
+"""`convoy board`, and the boards that other commands serve beside their own work."""
+
+import asyncio
+import os
+import re
+import signal
+import threading
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.board.address import (
+    LOOPBACK,
+    BoardLink,
+    BoardOptions,
+    announced,
+    announced_link,
+    listening,
+)
+from codeconvoy.orchestrator.board.background import in_background
+from codeconvoy.orchestrator.board.urls import job_url
+from codeconvoy.orchestrator.cli.common import Panel, not_empty, print_note, stdout
+from codeconvoy.orchestrator.cli.own_fleet import running_fleet
+from codeconvoy.orchestrator.fleet.connection import find_redactor, roles_of
+from codeconvoy.orchestrator.fleet.logs import log_to_stderr
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.jobs.job_file import roles_asked
+from codeconvoy.orchestrator.local.leases import is_on_demand, lease
+from codeconvoy.orchestrator.processes.component_kinds import FOLDS
+from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
+from codeconvoy.orchestrator.project.terminal import is_interactive
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import SERVICE_ROLES
+from codeconvoy.schemas.job_spec import JobSpec
+
+_HOST_NAME = re.compile(r"[\w.-]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*\]?")
+
+
+def board(
+    host: Annotated[
+        str,
+        typer.Option(
+            metavar="ADDRESS",
+            help="The address to listen on.",
+            callback=not_empty("--host", "Give an address, such as 127.0.0.1"),
+        ),
+    ] = LOOPBACK,
+    port: Annotated[int, typer.Option(metavar="N", min=0, max=65_535, help="The port; 0: a free one.")] = 0,
+    read_only: Annotated[
+        bool, typer.Option("--read-only", help="Show everything, and change nothing.")
+    ] = False,
+    allowed_host: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME", help="A further name by which browsers reach the board. May be repeated."
+        ),
+    ] = None,
+) -> None:
+    """Follow and steer a fleet in the browser, until you press Ctrl-C.
+
+    The link that it prints holds a random token, unless CONVOY_BOARD_TOKEN sets one. If no fleet is
+    running, one is started, and stops with the board.
+
+    ```sh
+    convoy board
+    convoy board --host 0.0.0.0 --port 8080 --allowed-host convoy.example.com --read-only
+    ```
+    """
+    settings, names = load_settings(), tuple(allowed_host or ())
+    for name in names:
+        if not _HOST_NAME.fullmatch(name):
+            raise BadInput(
+                "--allowed-host", f"{name!r} is not a host name", "Leave out scheme, port and wildcards"
+            )
+    roles_of(settings)  # a mistake in the roles file is reported now, and not on every page
+    log_to_stderr("warning", find_redactor(os.environ))
+    with terminating(), ExitStack() as stack:
+        leases, turn = ExitStack(), threading.Lock()
+
+        def provide_workers(spec: JobSpec) -> None:
+            with turn:
+                leases.enter_context(running_fleet(settings, roles_asked(spec), spec.parallel))
+
+        options = stack.enter_context(
+            listening(
+                settings, provide_workers, host=host, port=port, allowed_hosts=names, is_read_only=read_only
+            )
+        )
+        components = ("projector", "detector") if read_only else (*FOLDS, *SERVICE_ROLES)
+        if stack.enter_context(lease(settings, components, print_note)) is not None:
+            print_note(
+                "The fleet stops with this board. `convoy retry` continues a job that is cut off by that."
+            )
+        stack.enter_context(leases)
+        stack.enter_context(nullcontext() if read_only else announced(options))
+        asyncio.run(_serve_until_signal(options))
+
+
+async def _serve_until_signal(options: BoardOptions) -> None:
+    from codeconvoy.orchestrator.board.server import serve  # slow to import
+
+    stop = asyncio.Event()
+    with on_signals(stop.set, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        stdout().print(f"Board: {options.link.to()}", soft_wrap=True)
+        await serve(options, stop)
+
+
+@contextmanager
+def standing_board(settings: Settings) -> Iterator[BoardLink]:
+    """Serve the board of a standing fleet, whose link other commands print, too."""
+    with listening(settings) as options, announced(options), in_background(options):
+        yield options.link
+
+
+@contextmanager
+def passing_board(settings: Settings, check_job: Callable[[JobSpec], None]) -> Iterator[BoardLink]:
+    """Serve a board for as long as one job runs. `check_job` raises if no further job can be started."""
+    with listening(settings, check_job) as options, in_background(options):
+        yield options.link
+
+
+@contextmanager
+def board_of_run() -> Iterator[Callable[[Awaitable[str]], Awaitable[str]]]:
+    """At a terminal, provide a board. Yields a function that awaits a job's id, and prints the job's link."""
+    settings = load_settings()
+
+    def check_job(spec: JobSpec) -> None:
+        if is_on_demand(settings):
+            reason = "this board's fleet stops when its `convoy run` ends"
+            raise BadInput("job", reason, "Run `convoy board`, which keeps the fleet running")
+
+    async def show_link(submitting: Awaitable[str]) -> str:
+        job_id = await submitting
+        if link is not None:
+            print_note(f"Board: {link.to(job_url(job_id))}")
+        return job_id
+
+    with ExitStack() as stack:
+        link = None
+        if is_interactive():
+            link = announced_link(settings.data) or stack.enter_context(passing_board(settings, check_job))
+        yield show_link
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command of this module."""
+    app.command(rich_help_panel=Panel.START)(board)

@@ -1,0 +1,364 @@
+"""Chromium drives the board of a real fleet, in which Claude Code and Codex work against a scripted model."""
+
+import json
+import re
+import shlex
+import threading
+from collections import defaultdict
+from dataclasses import dataclass, replace
+from pathlib import Path
+from urllib.parse import parse_qsl, urlencode
+
+import pytest
+from playwright.sync_api import expect
+
+from codeconvoy.schemas.job_facts import CancelRequested
+from codeconvoy.schemas.tasks import EditWork
+from tests.support.agent_jobs import FILES, KEY, Place
+from tests.support.agent_model import perform, prompts_in, results
+from tests.support.browser import chromium, inspect, opened, printed_link
+from tests.support.coding_agents import installed_agents
+from tests.support.command_line import Command
+from tests.support.fleets import CORE, JOB_SECONDS, Fleet, unique_prefix, until
+from tests.support.git_repos import repository
+from tests.support.llm_server import ModelServer
+from tests.support.services import erase_prefix
+
+pytestmark = pytest.mark.timeout(600)
+
+ROLES = """
+[roles.claude-code]
+model = "claude-sonnet-4-5"
+options = {{ argv = ["{agents}/claude"], base_url = "{url}" }}
+[roles.codex]
+model = "gpt-5.4"
+options = {{ argv = ["{agents}/codex"], base_url = "{url}/v1", price_in = 3, price_out = 15 }}
+"""
+DEFAULTS = b'agent = "claude-code"\ncheck = "echo checking; ! grep -rs BROKEN notes.txt"\nbudget = 50\n'
+MARKUP = "<img src=x onerror=alert(1)>"
+
+
+class ScriptedModel:
+    """Follows the steps in its prompts. After `HOLD name`, its last reply waits for the test.
+
+    As a reviewer, Codex rejects everything and Claude Code nothing.
+    """
+
+    def __init__(self):
+        self.held, self.released = set(), defaultdict(threading.Event)
+
+    def __call__(self, asked):
+        script = prompts_in(asked)
+        if "convoy-vote.json" in script:
+            comments = ["Use spaces"] * ("Your role is codex" in script)
+            vote = json.dumps({"approved": not comments, "comments": comments})
+            script = f"RUN printf %s {shlex.quote(vote)} > ~/convoy-vote.json"
+        elif results(asked) == 1 and (hold := re.search(r"^HOLD (\w+)", script, re.MULTILINE)):
+            release = self.released[hold[1]]
+            self.held.add(hold[1])
+            release.wait(4 * JOB_SECONDS)
+        return replace(perform(asked, script), usage=(4_000, 0, 200))
+
+    def wait_until_held(self, *names):
+        until(lambda: self.held >= set(names), f"the agents {names} work", 2 * JOB_SECONDS)
+
+
+@dataclass(frozen=True)
+class World:
+    fleet: Fleet
+    server: ModelServer
+    model: ScriptedModel
+    project: Path
+    link: str
+
+
+@pytest.fixture(scope="module")
+def world(kafka, redis_server, tmp_path_factory):
+    directory, prefix, model = tmp_path_factory.mktemp("board"), unique_prefix(), ScriptedModel()
+    keys = {"ANTHROPIC_API_KEY": KEY, "OPENAI_API_KEY": KEY}
+    project = repository(directory / "repo", FILES | {"convoy.toml": DEFAULTS})
+    with ModelServer(model=model, key=KEY) as server:
+        roles = ROLES.format(agents=installed_agents(), url=server.url)
+        with Fleet(kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys) as fleet:
+            board = Command(project, ["board"], fleet.environment)
+            try:
+                fleet.share(*CORE, "claude-code", "codex")
+                yield World(fleet, server, model, project, printed_link(board))
+                assert "Traceback" not in board.errors()
+            finally:
+                print(board.errors())
+                board.kill()
+                for release in model.released.values():
+                    release.set()
+    erase_prefix(redis_server, prefix)
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as started:
+        yield started
+
+
+@pytest.fixture
+def page(browser, world):
+    with opened(browser, world.link) as page:
+        yield page
+
+
+@pytest.fixture
+def place(world, tmp_path):
+    return Place(world.fleet, world.server, tmp_path)
+
+
+def task(goal, *steps, role="claude-code", **fields):
+    return {"role": role, "goal": "\n".join((goal, *steps)), **fields}
+
+
+def click(scope, name):
+    """Click a button, and return the request that it has sent once the board has answered."""
+    page = getattr(scope, "page", scope)
+    with page.expect_response(lambda response: response.request.method == "POST") as answered:
+        scope.get_by_role("button", name=name, exact=True).click()
+    return answered.value.request
+
+
+def repeat(page, request, **changed):
+    """Send a form again, as a second click or a stale tab would. Return the status and the answer."""
+    headers = {"Origin": request.url.partition("/jobs")[0].partition("/work")[0].removesuffix("/new")}
+    body = urlencode(
+        [(name, changed.get(name, value)) for name, value in parse_qsl(request.post_data or "", True)]
+    )
+    answer = page.request.post(request.url, data=body, headers=headers | {"Accept": "application/json"})
+    return answer.status, answer.json()
+
+
+def shown_job(page, other_than=""):
+    page.wait_for_url(lambda url: re.search(r"/jobs/[\w-]+$", url) and not url.endswith(f"/{other_than}"))
+    return page.url.rpartition("/")[2]
+
+
+def lane(page, title):
+    return page.locator(".lane", has=page.get_by_role("link", name=title, exact=True))
+
+
+def files_of(place, job_id, status="succeeded"):
+    job = place.fleet.ended(job_id)
+    assert job.status == status, job.reason
+    return place.files(job.published.branch)
+
+
+def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
+    inspect(page, "overview-empty")
+    page.get_by_role("link", name="New job").click()
+    expect(page.get_by_label("Budget in dollars")).to_have_value("50")
+    expect(page.get_by_role("group", name="Agents").get_by_label("claude-code")).to_be_checked()
+    inspect(page, "new-job")
+
+    page.get_by_label("Goals").fill(" \n---\n")
+    assert click(page, "Start job").response().status == 400
+    expect(page.get_by_role("status")).to_contain_text("Give each agent something to do")
+    goals = (
+        f"Fix the sum {MARKUP} with {KEY}\nRUN sed -i 's/a - b/a + b  # {MARKUP}/' calc.py\nHOLD sum",
+        "Name the module\nRUN sed -i s/Sums/Arithmetic/ calc.py; seq 3000 > numbers.txt",
+    )
+    page.get_by_label("Goals").fill("\n---\n".join(goals))
+    started = click(page, "Start job")
+    job_id = shown_job(page)
+    assert repeat(page, started)[1]["url"] == f"/jobs/{job_id}"
+
+    title = f"Fix the sum {MARKUP} with [secret]"
+    expect(lane(page, "Name the module")).to_contain_text("landed")
+    expect(lane(page, title)).to_contain_text("working")
+    expect(page.locator("#shared")).to_contain_text("calc.py")
+    expect(page.locator("#tiles")).to_contain_text("of $50.00")
+    inspect(page, "job-running")
+
+    lane(page, title).get_by_role("link").click()
+    expect(page.locator("#entries .tool")).to_contain_text("sed -i")
+    page.get_by_label("A message to the agent").fill("RUN echo told >> notes.txt")
+    inspect(page, "task-running")
+    expect(page.get_by_label("A message to the agent")).to_have_value("RUN echo told >> notes.txt")
+    told = click(page, "Tell")
+    expect(page.locator("#entries .user")).to_have_count(1)
+    assert repeat(page, told)[1]["message"] == "This message was sent already."
+    world.model.released["sum"].set()
+    expect(page.locator("#heading")).to_contain_text("landed")
+    expect(page.locator(".added").filter(has_text=f"a + b  # {MARKUP}")).to_have_count(1)
+    expect(page.locator("pre.output").first).to_contain_text("checking")
+    assert KEY not in page.content() and page.locator("main img").count() == 0
+    inspect(page, "task-landed")
+
+    job = world.fleet.ended(job_id)
+    files = Place(world.fleet, world.server, world.project.parent).files(job.published.branch)
+    assert (job.status, job.spec.budget.usd, files["notes.txt"]) == ("succeeded", 50, b"one\ntold\n")
+    page.goto(f"/jobs/{job_id}")
+    expect(page.locator(".line-of-changes")).to_contain_text(f"up to change {job.change}")
+    expect(page.locator("line.join")).to_have_count(job.tally.changes)
+    expect(lane(page, title).locator("rect.is-at-the-gate").first).to_be_attached()
+    inspect(page, "job-ended")
+
+    page.locator("#shared").get_by_role("link", name="calc.py").click()
+    page.get_by_role("link", name="Why line 5?").click()
+    expect(page.locator(".why")).to_contain_text(
+        re.compile(r"claude-code.*Fix the sum.*Cost\s*\$0\.\d+", re.DOTALL)
+    )
+    inspect(page, "file")
+    page.locator(".origin a").first.click()
+    expect(page.locator(".facts")).to_contain_text("Name the module")
+    expect(page.locator(".added")).to_have_count(1)
+    inspect(page, "change")
+    page.get_by_role("link", name="Show 3,001 folded lines").click()
+    page.get_by_role("link", name="Next").click()
+    expect(page.locator("#opened .added").first).to_have_text("1000+1000")
+
+
+def test_a_question_is_answered_by_keyboard_and_a_finished_agent_follows_up(page, place):
+    asking = task("Add a store", "RUN echo draft >> store", "SAY QUESTION: Which database?", id="store")
+    waiting = task("Add an API", "RUN cat store >> api", role="codex", needs=["store"])
+    job_id = place.fleet.submit(place.job(asking, waiting, human={"wait_for_answers": True}))
+    expect(page.locator("#needs")).to_contain_text("Which database?")
+    expect(page).to_have_title(re.compile(r"\(1\) Needs you"))
+    page.goto(f"/jobs/{job_id}")
+    expect(lane(page, "Add an API")).to_contain_text("waits for store")
+    inspect(page, "job-question")
+
+    page.get_by_label("Your answer").focus()
+    page.keyboard.type("RUN echo sqlite >> store\nSAY Done")
+    with page.expect_response("**/message") as answered:
+        page.keyboard.press("Tab")
+        page.keyboard.press("Enter")
+    expect(page.locator("#needs")).to_have_count(0)
+    assert files_of(place, job_id)["api"] == b"draft\nsqlite\n"
+    status, late = repeat(page, answered.value.request, text="Another answer")
+    assert status == 400 and "not open any more" in late["message"]
+
+    lane(page, "Add an API").get_by_role("link").click()
+    page.get_by_label("A message to the agent").fill("RUN echo more >> api")
+    told = click(page, "Tell")
+    assert files_of(place, shown_job(page, job_id))["api"] == b"draft\nsqlite\nmore\n"
+    assert repeat(page, told)[1]["message"] == "This message was sent already."
+
+
+def test_a_split_vote_is_rejected_and_then_approved(page, place):
+    accept = {"reviewers": ["claude-code", "codex"], "arbiter": "human"}
+    job_id = place.fleet.submit(place.job(task("Add a style", "RUN echo tabs >> style"), accept=accept))
+    expect(page.locator("#needs")).to_contain_text("Use spaces")
+    page.get_by_label("Your reason").fill("Name the width:\nRUN echo four >> style")
+    inspect(page, "overview-vote")
+    rejected = click(page, "Reject")
+
+    page.goto(f"/jobs/{job_id}")
+    expect(lane(page, "Add a style").locator(".mark.is-sent-back")).to_have_count(1)
+    page.locator("#needs").get_by_role("link", name="Add a style").click()
+    expect(page.locator(".added")).to_have_count(2)
+    assert repeat(page, rejected)[0] == 400  # it was about the first version
+    inspect(page, "task-vote")
+    click(page, "Approve")
+    assert files_of(place, job_id)["style"] == b"tabs\nfour\n"
+    expect(page.locator("#reviews")).to_contain_text("Name the width")
+    page.goto(f"/jobs/{job_id}")
+    expect(lane(page, "Add a style").locator("rect.is-in-review")).to_have_count(2)
+    inspect(page, "job-reviewed")
+
+
+def test_conflicts_are_resolved_by_either_side_and_by_an_edit(world, page, place):
+    def change(name, *paths):
+        steps = (f"RUN sed -i '1s/.*/# {name}/' {' '.join(paths)}", f"HOLD {name}")
+        return task(f"Sign as {name}", *steps, role="codex")
+
+    losers = {"keep": "notes.txt", "take": "old.txt", "edit": "calc.py"}
+    tasks = (change("first", *losers.values()), *(change(name, path) for name, path in losers.items()))
+    job_id = place.fleet.submit(place.job(*tasks, strategies=["three_way", "human"], on_move="ignore"))
+    world.model.wait_until_held("first", *losers)
+    world.model.released["first"].set()
+    place.fleet.wait_job(job_id, lambda job: job.tally.changes == 1, "the first change lands")
+    for name in losers:
+        world.model.released[name].set()
+    expect(page.get_by_role("link", name="Resolve")).to_have_count(3)
+    inspect(page, "overview-conflicts")
+
+    def open_conflict(name):
+        page.goto(f"/jobs/{job_id}")
+        page.locator("#needs li", has_text=f"Sign as {name}").get_by_role("link", name="Resolve").click()
+
+    open_conflict("edit")
+    expect(page.get_by_role("region", name="Ours")).to_contain_text(
+        re.compile(r"Sign as first.*\+# first", re.DOTALL)
+    )
+    expect(page.get_by_role("region", name="Theirs")).to_contain_text(
+        re.compile(r"Sign as edit.*\+# edit", re.DOTALL)
+    )
+    inspect(page, "conflict")
+    click(page, "Land this result")
+    expect(page.get_by_role("status")).to_contain_text("conflict marker")
+    page.get_by_role("textbox").fill("def add(:\n")
+    unparsed = click(page, "Land this result")
+    expect(page.get_by_role("status")).to_contain_text("does not parse")
+    assert "have changed since" in repeat(page, unparsed, version="an earlier one")[1]["message"]
+    page.get_by_role("textbox").fill("# both\n")
+    landed = click(page, "Land this result")
+    shown_job(page)
+    assert repeat(page, landed)[0] == 404
+
+    for name, button in (("keep", "Take ours"), ("take", "Take theirs")):
+        open_conflict(name)
+        click(page, button)
+        shown_job(page)
+    files = files_of(place, job_id)
+    assert [files[path] for path in losers.values()] == [b"# first\n", b"# take\n", b"# both\n"]
+    assert place.fleet.audit().clean
+
+
+def test_a_job_is_cancelled_and_retried(world, page, place):
+    job_id = place.fleet.submit(place.job(task("Add a note", "RUN echo two >> notes.txt", "HOLD note")))
+    world.model.wait_until_held("note")
+    page.goto(f"/jobs/{job_id}")
+    cancelled = click(page, "Cancel job")
+    expect(page.locator("#heading .badge")).to_have_text("cancelled")
+    repeat(page, cancelled)
+    assert sum(isinstance(fact.payload, CancelRequested) for fact in place.fleet.facts(job_id)) == 1
+
+    world.model.released["note"].set()
+    retried = click(page, "Retry job")
+    retry_id = shown_job(page, job_id)
+    assert files_of(place, retry_id)["notes.txt"] == b"one\ntwo\n"
+    assert repeat(page, retried)[1]["url"] == f"/jobs/{retry_id}"
+
+
+def test_the_draft_of_a_failed_task_is_rescued(page, place):
+    failing = task("Add a guide", "RUN echo sloppy >> guide")
+    job = place.fleet.ended(
+        place.fleet.submit(place.job(failing, accept={"reviewers": ["codex"]}, max_rounds=1))
+    )
+    expect(page.locator("#needs")).to_contain_text("The reviewers rejected the change")
+    inspect(page, "overview-failed")
+    page.locator("#needs").get_by_role("link", name="Add a guide").click()
+    expect(page.get_by_role("region", name="Draft")).to_contain_text("+sloppy")
+    inspect(page, "task-failed")
+    rescued = click(page, "Rescue draft")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("rescued by")
+    assert place.files(f"convoy/{job.spec.workspace}")["guide"] == b"sloppy\n"
+    assert repeat(page, rescued)[1]["url"].endswith("/changes/1")
+    page.goto("/")
+    expect(page.locator("#needs")).not_to_contain_text("Add a guide")
+
+
+def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):
+    job_id = place.fleet.submit(
+        place.job(task("Ask", "SAY QUESTION: Now?"), human={"wait_for_answers": True})
+    )
+    link = printed_link(place.fleet.begin("board", "--read-only", CONVOY_BOARD_TOKEN="a token & more"))
+    assert "token" not in link
+    with opened(browser, link.rstrip("/")) as page:
+        inspect(page, "sign-in")
+        page.get_by_label("Token").fill("a token & more")
+        page.keyboard.press("Enter")
+        expect(page.locator("#needs")).to_contain_text("Now?")
+        (state,) = (
+            one for one in place.fleet.job(job_id).tasks.values() if isinstance(one.task.work, EditWork)
+        )
+        for path in ("/", "/new", f"/jobs/{job_id}", f"/jobs/{job_id}/tasks/{state.task.task_id}"):
+            assert page.goto(path).ok and page.locator("form").count() == 0
+        assert page.goto("/jobs/unknown").status == 404
+        inspect(page, "not-found")
+    place.fleet.convoy("cancel", job_id).good()

@@ -1,0 +1,83 @@
+"""A real Chromium for the board, with the accessibility checker axe."""
+
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from playwright.sync_api import Browser, Page, expect, sync_playwright
+
+from tests.support.coding_agents import installed_agents
+from tests.support.command_line import Command
+from tests.support.fleets import until
+
+WAIT_MS = 120_000
+DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
+SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
+_OFFLINE = (
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+)
+
+
+@contextmanager
+def chromium() -> Iterator[Browser]:
+    """Start the system's Chromium. It can reach only loopback."""
+    program = shutil.which("chromium") or shutil.which("chromium-browser")
+    assert program, "Chromium is missing: run `make programs`"
+    expect.set_options(timeout=WAIT_MS)
+    with (
+        sync_playwright() as playwright,
+        playwright.chromium.launch(executable_path=program, args=_OFFLINE) as browser,
+    ):
+        yield browser
+
+
+@contextmanager
+def opened(browser: Browser, link: str, **options: object) -> Iterator[Page]:
+    """Open a board by its link. A script error or a violation of its security policy fails the block."""
+    with browser.new_context(base_url=link.partition("/?")[0], viewport=DESKTOP, **options) as context:
+        context.set_default_timeout(WAIT_MS)
+        page, errors = context.new_page(), list[str]()
+        page.on("pageerror", lambda error: errors.append(str(error)))
+        page.on("console", lambda said: "Security Policy" in said.text and errors.append(said.text))
+        page.on("dialog", lambda dialog: dialog.accept())
+        page.goto(link)
+        yield page
+        assert errors == []
+
+
+def printed_link(board: Command) -> str:
+    """Wait for the link that a command prints."""
+
+    def find() -> re.Match[str] | None:
+        assert not board.has_ended(), board.errors()
+        return re.search(r"^Board: (\S+)\n", board.output(), re.MULTILINE)
+
+    return until(find, board.errors, WAIT_MS / 1000)[1]
+
+
+def inspect(page: Page, name: str) -> None:
+    """Check a view in light and dark, and on a phone. Its screenshots are left in build/screenshots."""
+    if not page.evaluate("'axe' in window"):
+        page.evaluate((installed_agents("axe").parent / "axe-core" / "axe.min.js").read_text())
+    for look, scheme, size in (
+        ("dark", "dark", DESKTOP),
+        ("phone", "light", PHONE),
+        ("light", "light", DESKTOP),
+    ):
+        page.emulate_media(color_scheme=scheme)
+        page.set_viewport_size(size)
+        page.screenshot(path=SCREENSHOTS / f"{name}-{look}.png", full_page=True, caret="initial")
+        assert page.evaluate("document.documentElement.scrollWidth") <= size["width"], f"{name} is too wide"
+        found = page.evaluate("axe.run({resultTypes: ['violations'], preload: false})")["violations"]
+        serious = [one for one in found if one["impact"] in ("serious", "critical")]
+        assert [
+            (one["id"], look, one["nodes"][0]["html"], one["nodes"][0]["failureSummary"]) for one in serious
+        ] == []

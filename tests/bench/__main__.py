@@ -21,6 +21,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
+    board,
     coding_agents,
     failover,
     gate,
@@ -47,6 +48,7 @@ ALL: Mapping[str, Measure] = {
     "projection": projection.measure,
     "failover": failover.measure,
     "merge": merge_driver.measure,
+    "board": board.measure,
 }
 """The benchmarks, in the order in which they run. The tests run each of them at scale 0."""
 WIDTH = 130

@@ -100,6 +100,10 @@ class Command:
         self._process = ForkedProcess(arguments, directory, environment, self._out, self._err)
         self._process.end_input()
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def has_ended(self) -> bool:
         return self._process.poll() is not None
 

@@ -425,6 +425,13 @@ class Fleet:
             async with connect(settings, self.environment) as fleet:
                 return await work(fleet)
 
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            pass
+        else:  # Playwright keeps a loop running in the test's thread
+            with ThreadPoolExecutor(max_workers=1) as pool:
+                return pool.submit(asyncio.run, connected()).result()
         return asyncio.run(connected())
 
     def job(self, job_id: str) -> JobState | None:

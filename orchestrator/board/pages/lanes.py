@@ -85,7 +85,7 @@ class LaneSources:
         if (activity := self.activities.get(task.task_id)) is not None:
             return (Phase.WAITING, activity.waiting) if activity.waiting else (phase, activity.step)
         if task.role in self.absent_roles:
-            why = f"no worker of role {task.role} is running"
+            why = why or f"no worker of role {task.role} is running"
         if why or task.role in self.coding_roles:
             return Phase.WAITING, why or NO_WORKER_YET
         return phase, ""

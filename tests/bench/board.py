@@ -1,0 +1,119 @@
+"""How fast the board opens a large job and a huge diff, how soon it shows an event, and its idle cost."""
+
+import statistics
+import time
+from collections.abc import Iterator
+from functools import partial
+
+from playwright.sync_api import Page, expect
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
+from codeconvoy.orchestrator.jobs.submit import say
+from codeconvoy.schemas.job_facts import JobStatus, TaskDelayed
+from codeconvoy.schemas.tasks import EditWork
+from tests.bench.figures import Figure, Wrong
+from tests.bench.fleet_parts import commands
+from tests.bench.ground import Ground, cpu_seconds
+from tests.bench.stub_agents import roles_file
+from tests.support.browser import WAIT_MS, chromium, opened, printed_link
+from tests.support.command_line import Command
+from tests.support.fleets import CORE, Fleet
+from tests.support.git_repos import repository
+
+TASKS, DIFF_LINES, EVENTS, IDLE_SECONDS = 1_000, 200_000, 9, 20
+AIM_SECONDS = 1.0
+WRITER = (
+    '[roles.writer]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = ["sh", "-c", "seq {} > big"] }}\n'
+)
+
+
+def measure(ground: Ground) -> Iterator[Figure]:
+    """Drive a board with Chromium. The clock includes the browser."""
+    count, lines = ground.count(TASKS, 5), ground.count(DIFF_LINES, 2_000)
+    repo = repository(
+        ground.directory / "repo", {f"src/f{n}.py": b"def f():\n    pass\n" for n in range(count)}
+    )
+    job = {
+        "repository": str(repo),
+        "goal": "Edit",
+        "pipeline": {"generate": ["generator"], "review": [], "test": []},
+    }
+    roles = roles_file(100) + WRITER.format(lines)
+    with ground.prefix() as prefix, commands(ground, prefix, roles) as fleet, chromium() as browser:
+        fleet.share(*CORE, "writer")
+        job_id = fleet.submit(job | {"files": ["src/*.py"], "workspace": "large"})
+        with opened(browser, printed_link(fleet.begin("board"))) as page:
+            delays = _event_delays(fleet, page, job_id, ground.count(EVENTS))
+            how = f"from before a fact is written to its text in the page of a job with {count} open tasks"
+            yield _aimed(
+                "an event shows after", statistics.median(delays), f"{how}; median, worst {max(delays):.2f} s"
+            )
+        fleet.start("generator")
+        if (ended := fleet.ended(job_id)).status is not JobStatus.SUCCEEDED:
+            raise Wrong(f"the job is {ended.status}: {ended.reason}")
+        fleet.run_job(job | {"tasks": [{"role": "writer"}], "workspace": "huge"})
+
+        board = fleet.begin("board")
+        link, idle = printed_link(board), ground.count(IDLE_SECONDS)
+        yield Figure("CPU of a board without visitors", _cpu_a_minute(board, idle), "s a minute")
+        with opened(browser, link) as page:
+            for name in ("first", "again"):
+                seconds = _open(page, f"/jobs/{job_id}", "#timeline:not([aria-busy]) .lane .mark")
+                how = f"{count} tasks and {ended.facts} facts, until its first page of lanes is drawn"
+                yield _aimed(f"a large job opens, {name}", seconds, how)
+            yield Figure("CPU with that page open", _cpu_a_minute(board, idle), "s a minute")
+            seconds = _open(page, "/workspaces/huge/changes/1", ".folded")
+            yield _aimed("a huge diff opens, folded", seconds, f"one new file of {lines} lines")
+
+
+def _aimed(name: str, seconds: float, how: str) -> Figure:
+    return Figure(name, seconds, "s", "the aim", AIM_SECONDS, 1.0, at_most=True, how=how)
+
+
+def _open(page: Page, path: str, selector: str) -> float:
+    began = time.monotonic()
+    page.goto(path)
+    _wait_for(page, f"document.querySelector({selector!r})")
+    return time.monotonic() - began
+
+
+def _wait_for(page: Page, condition: str) -> None:
+    """Wait in the page, since Playwright's own waits look only every half second after a while."""
+    pause = "await new Promise(go => setTimeout(go, 10))"
+    script = (
+        f"async () => {{ for (let n = 0; n < {WAIT_MS // 10}; n++, {pause}) if ({condition}) return true; }}"
+    )
+    if not page.evaluate(script):
+        raise Wrong(f"the page never had {condition}")
+
+
+def _event_delays(fleet: Fleet, page: Page, job_id: str, events: int) -> list[float]:
+    job = fleet.wait_job(job_id, lambda job: bool(job.units), "the job has its tasks")
+    task = next(state.task for state in job.tasks.values() if isinstance(state.task.work, EditWork))
+    page.goto(f"/jobs/{job_id}")
+    expect(page.locator("#timeline:not([aria-busy]) .lane rect").first).to_be_attached()
+
+    async def delay(reason: str, connected: Connected) -> float:
+        await connected.bus.partition_counts([])
+        began = time.monotonic()
+        await say(
+            connected,
+            job_id,
+            TaskDelayed(task_id=task.task_id, round=1, agent_id="bench", reason=reason),
+            reason,
+        )
+        return began
+
+    delays = []
+    for number in range(events):
+        reason = f"outage {'abcdefghij'[number]}."
+        began = fleet.ask(partial(delay, reason))
+        _wait_for(page, f"document.getElementById('lane-{task.task_id}').textContent.includes({reason!r})")
+        delays.append(time.monotonic() - began)
+    return delays
+
+
+def _cpu_a_minute(board: Command, seconds: float) -> float:
+    before = cpu_seconds([board.pid])
+    time.sleep(seconds)
+    return (cpu_seconds([board.pid]) - before) * 60 / seconds

@@ -49,8 +49,9 @@ bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its b
 	@mkdir -p build
 	$(BIN)/python -m tests.bench $(FIGURES) --lines build/bench.jsonl
 
-picture: programs $(VENV)/.dev ## record the picture of the README: a fleet with Claude Code and Codex
+picture: programs $(VENV)/.dev ## record the pictures of the README: a fleet with Claude Code and Codex
 	$(BIN)/python -m tests.picture
+	$(BIN)/python -m tests.board_picture
 
 check: $(VENV)/.dev .typeroot/codeconvoy ## run ruff, mypy and import-linter
 	$(BIN)/ruff check

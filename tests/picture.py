@@ -11,7 +11,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from io import StringIO
@@ -29,6 +29,7 @@ from tests.support.fleets import until
 from tests.support.git_repos import repository
 from tests.support.llm_server import Asked, ModelServer
 from tests.support.llm_shapes import Said
+from tests.support.ports import CLOSED
 
 PICTURE = Path(__file__).parents[1] / "docs" / "pictures" / "run.svg"
 COLUMNS = 100
@@ -137,6 +138,26 @@ def fleet(directory: Path, environment: Mapping[str, str]) -> Iterator[None]:
         running.wait(START_SECONDS)
 
 
+@contextmanager
+def shop(model: Callable[[Asked], Said]) -> Iterator[tuple[Path, Mapping[str, str]]]:
+    """Yield a small repository, and the environment of a fleet whose agents call this model."""
+    with TemporaryDirectory() as name, ModelServer(model=model, key=KEY) as server:
+        directory = Path(name)
+        repo = repository(directory / "shop", FILES)
+        (directory / "roles.toml").write_text(ROLES.format(url=server.url))
+        environment = {
+            **{name: value for name, value in os.environ.items() if not name.startswith("CONVOY_")},
+            "CONVOY_DATA": str(directory / "fleet"),
+            "DOCKER_HOST": f"tcp://{CLOSED}",  # the fleet starts its own Kafka and Redis
+            "CONVOY_ROLES": str(directory / "roles.toml"),
+            "ANTHROPIC_API_KEY": KEY,
+            "OPENAI_API_KEY": KEY,
+            "PATH": f"{installed_agents()}:{Path(sys.executable).parent}:{os.environ['PATH']}",
+        }
+        with fleet(directory, environment):
+            yield repo, environment
+
+
 def main() -> None:
     """Run the commands, and write their output as an SVG."""
     console = Console(
@@ -144,26 +165,14 @@ def main() -> None:
     )
     goals = " ".join(f'"{goal}"' for goal in GOALS)
     run = f"convoy run --agent claude-code --agent codex \\\n    {goals}"
-    with TemporaryDirectory() as name, ModelServer(model=model, key=KEY) as server:
-        directory = Path(name)
-        shop = repository(directory / "shop", FILES)
-        (directory / "roles.toml").write_text(ROLES.format(url=server.url))
-        environment = {
-            **{name: value for name, value in os.environ.items() if not name.startswith("CONVOY_")},
-            "CONVOY_DATA": str(directory / "fleet"),
-            "CONVOY_ROLES": str(directory / "roles.toml"),
-            "ANTHROPIC_API_KEY": KEY,
-            "OPENAI_API_KEY": KEY,
-            "PATH": f"{installed_agents()}:{Path(sys.executable).parent}:{os.environ['PATH']}",
-        }
-        with fleet(directory, environment):
-            for command in (run, "convoy why cart.py:7"):
-                done = subprocess.run(
-                    command, shell=True, cwd=shop, env=environment, stdout=subprocess.PIPE, text=True
-                )
-                assert done.returncode == 0, done.stdout
-                console.print(f"[bold green]$[/] [bold]{command}[/]", highlight=False)
-                console.print(done.stdout.replace(socket.gethostname(), "pc"), markup=False)
+    with shop(model) as (repo, environment):
+        for command in (run, "convoy why cart.py:7"):
+            done = subprocess.run(
+                command, shell=True, cwd=repo, env=environment, stdout=subprocess.PIPE, text=True
+            )
+            assert done.returncode == 0, done.stdout
+            console.print(f"[bold green]$[/] [bold]{command}[/]", highlight=False)
+            console.print(done.stdout.replace(socket.gethostname(), "pc"), markup=False)
     PICTURE.parent.mkdir(exist_ok=True)
     PICTURE.write_text(console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run"))
 

@@ -19,6 +19,7 @@ from urllib.parse import quote, unquote, urlsplit
 MARK = "[secret]"
 SHORTEST = 8
 """Characters: what is shorter, or a plain word, would be struck out of ordinary text."""
+_ELLIPSIS = "…"
 _SURE = 16
 """Characters from which on a word of letters alone is taken for a secret that the process holds."""
 _RANDOM_CHARS = 12
@@ -80,6 +81,9 @@ class Redactor:
         """The text, with a mark in the place of each secret."""
         for spelling in self._exact:
             text = text.replace(spelling, MARK)
+        if _ELLIPSIS in text:
+            *shortened, rest = text.split(_ELLIPSIS)
+            text = _ELLIPSIS.join((*map(self._without_cut_secret, shortened), rest))
         lowered = _lowered(text)
         if len(text) <= _SHORT and not _SUSPECT.search(lowered):
             return text
@@ -88,6 +92,14 @@ class Redactor:
                 text = _struck(rule, text, spots)
                 lowered = _lowered(text)
         return text
+
+    def _without_cut_secret(self, shortened: str) -> str:
+        """A text that was shortened, such as a title, without the start of a secret at its end."""
+        for spelling in self._exact:
+            start = shortened.find(spelling[:SHORTEST], -len(spelling))
+            if start >= 0 and spelling.startswith(shortened[start:]):
+                return shortened[:start] + MARK
+        return shortened
 
     def without_given_away(self, answer: str, asked: str) -> str:
         """An answer without those of our own secrets that were not in what was asked.

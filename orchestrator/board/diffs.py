@@ -58,7 +58,9 @@ def split_diff(diff: str) -> list[FileDiff]:
     files = []
     for part in filter(None, _FILE.split(diff)):
         head, mark, rest = part.partition("\n@@ ")
-        notes = (note.replace("GIT binary", "Binary file").lower() for note in _NOTE.findall(head))
+        notes = (
+            "binary file" if note in ("GIT binary", "Binary file") else note for note in _NOTE.findall(head)
+        )
         files.append(file_diff(_path_in(head), mark[1:] + rest, ", ".join(notes)))
     return files
 

@@ -6,6 +6,7 @@ The URL of a view serves the page, and with `Accept: text/event-stream` its upda
 import asyncio
 import logging
 import os
+import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
@@ -113,7 +114,9 @@ class _Board:
         except ConvoyError:
             raise
         except Exception as error:
-            logger.exception("the board has failed at %s %s", request.method, request.rel_url.raw_path)
+            # Beside another command, no log handler removes secrets.
+            trace = self._renderer.redact(traceback.format_exc())
+            logger.error("the board has failed at %s %s\n%s", request.method, request.rel_url.raw_path, trace)
             raise ConvoyError(f"the board has failed with {type(error).__name__}. See its log") from error
 
     async def _render(self, view: View, request: web.Request) -> Rendered:

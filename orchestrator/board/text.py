@@ -3,8 +3,8 @@
 import re
 from datetime import UTC, datetime
 
-from codeconvoy.orchestrator.fleet.wording import duration
-from codeconvoy.orchestrator.jobs.job_results import subject_of
+from codeconvoy.orchestrator.fleet.wording import counted, duration
+from codeconvoy.orchestrator.jobs.job_results import goal_of, subject_of
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.tasks import AddTestsWork, CheckWork, EditWork, ReviewWork, TrialWork
@@ -58,8 +58,10 @@ def job_title(job: JobState) -> str:
     """Return what a job is about, in a line."""
     if job.spec is None:
         return job.job_id
-    goal = job.spec.goal or next((task.goal for task in job.spec.tasks if task.goal), "")
-    return first_line(goal) or job.job_id
+    goals = [task.goal for task in job.spec.tasks if task.goal]
+    others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
+    title = first_line(goal_of(job.spec)) or job.job_id
+    return f"{title}, and {counted(others, 'more goal')}" if others > 0 else title
 
 
 def ago(then: int, now: int) -> str:

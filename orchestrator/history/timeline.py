@@ -11,7 +11,7 @@ from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
 from codeconvoy.schemas.tasks import AddTestsWork
 
-NO_WORKER_YET = "waits for a free worker"
+NO_WORKER_YET = "waits for a worker to start it"
 SHORTEST_WAIT_MS = 1_000
 """A shorter time between the dispatch of a round and its start is not shown as a wait."""
 

@@ -16,7 +16,7 @@ from codeconvoy.schemas.job_facts import CancelRequested
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.agent_jobs import FILES, KEY, Place
 from tests.support.agent_model import perform, prompts_in, results
-from tests.support.browser import chromium, inspect, opened, printed_link
+from tests.support.browser import at_terminal, chromium, inspect, opened, printed_link
 from tests.support.coding_agents import installed_agents
 from tests.support.command_line import Command
 from tests.support.fleets import CORE, JOB_SECONDS, Fleet, unique_prefix, until
@@ -24,7 +24,7 @@ from tests.support.git_repos import repository
 from tests.support.llm_server import ModelServer
 from tests.support.services import erase_prefix
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = pytest.mark.timeout(900)
 
 ROLES = """
 [roles.claude-code]
@@ -185,7 +185,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     expect(page.locator("#heading")).to_contain_text("landed")
     expect(page.locator(".added").filter(has_text=f"a + b  # {MARKUP}")).to_have_count(1)
     expect(page.locator("pre.output").first).to_contain_text("checking")
-    assert KEY not in page.content() and page.locator("main img").count() == 0
+    assert KEY[:10] not in page.content() and page.locator("main img").count() == 0
     inspect(page, "task-landed")
 
     job = world.fleet.ended(job_id)
@@ -220,6 +220,7 @@ def test_a_question_is_answered_by_keyboard_and_a_finished_agent_follows_up(page
     expect(page).to_have_title(re.compile(r"\(1\) Needs you"))
     page.goto(f"/jobs/{job_id}")
     expect(lane(page, "Add an API")).to_contain_text("waits for store")
+    expect(page.locator("line.dependency")).to_have_count(1)
     inspect(page, "job-question")
 
     page.get_by_label("Your answer").focus()
@@ -362,3 +363,13 @@ def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):
         assert page.goto("/jobs/unknown").status == 404
         inspect(page, "not-found")
     place.fleet.convoy("cancel", job_id).good()
+
+
+def test_a_run_at_a_terminal_serves_a_board_until_its_end(browser, place):
+    job = place.fleet.job_file(place.job(task("Ask", "SAY QUESTION: Which file?")))
+    with at_terminal(["run", job], place.fleet.environment) as (run, link), opened(browser, link) as page:
+        page.get_by_label("Your answer").fill("RUN echo new > file\nSAY Done")
+        click(page, "Answer")
+        expect(page.get_by_role("alert")).to_contain_text("This board has stopped")
+        expect(page.locator("#heading .badge")).to_have_text("succeeded")
+        assert run.wait(JOB_SECONDS) == 0

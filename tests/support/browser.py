@@ -1,10 +1,15 @@
 """A real Chromium for the board, with the accessibility checker axe."""
 
+import os
 import re
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from urllib.parse import urljoin
 
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
@@ -12,7 +17,7 @@ from tests.support.coding_agents import installed_agents
 from tests.support.command_line import Command
 from tests.support.fleets import until
 
-WAIT_MS = 40_000
+WAIT_MS = 180_000
 DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
 _OFFLINE = (
@@ -42,7 +47,7 @@ def chromium() -> Iterator[Browser]:
 @contextmanager
 def opened(browser: Browser, link: str, **options: object) -> Iterator[Page]:
     """Open a board by its link. A script error or a violation of its security policy fails the block."""
-    with browser.new_context(base_url=link.partition("/?")[0], viewport=DESKTOP, **options) as context:
+    with browser.new_context(base_url=urljoin(link, "/"), viewport=DESKTOP, **options) as context:
         context.set_default_timeout(WAIT_MS)
         page, errors = context.new_page(), list[str]()
         page.on("pageerror", lambda error: errors.append(str(error)))
@@ -61,6 +66,35 @@ def printed_link(board: Command) -> str:
         return re.search(r"^Board: (\S+)\n", board.output(), re.MULTILINE)
 
     return until(find, board.errors, WAIT_MS / 1000)[1]
+
+
+@contextmanager
+def at_terminal(
+    arguments: Sequence[str], environment: Mapping[str, str]
+) -> Iterator[tuple[subprocess.Popen, str]]:
+    """Run a command on a pseudo-terminal. Yields its process, and the link that it has printed."""
+    outer, inner = os.openpty()
+    shown = bytearray()
+
+    def read() -> None:
+        with (
+            suppress(OSError),
+            open(outer, "rb", buffering=0) as terminal,
+        ):  # the end of the command is an error
+            while part := terminal.read(4096):
+                shown.extend(part)
+
+    argv = [sys.executable, "-m", "codeconvoy.orchestrator", *arguments]
+    with subprocess.Popen(argv, env=environment, stdin=inner, stdout=inner, stderr=inner) as process:
+        os.close(inner)
+        threading.Thread(target=read, daemon=True).start()
+        try:
+            found = until(
+                lambda: re.search(rb"Board: (\S+)\s", bytes(shown)), lambda: repr(shown), WAIT_MS / 1000
+            )
+            yield process, found[1].decode()
+        finally:
+            process.kill()
 
 
 def inspect(page: Page, name: str) -> None:

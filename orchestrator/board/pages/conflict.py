@@ -98,10 +98,10 @@ def edited_content(opened: Opened, form: Form, redact: Redact, clash: Clash) -> 
     Raises:
         BadInput: the form lacks it, or the file can't be edited in a browser.
     """
-    marked, name = _marked(clash), f"file-{opened.merged.clashes.index(clash)}"
-    if obstacle := _obstacle(marked, redact) or ("" if form.has(name) else "the form has no content for it"):
+    name = f"file-{opened.merged.clashes.index(clash)}"
+    if obstacle := _obstacle(clash, redact) or ("" if form.has(name) else "the form has no content for it"):
         raise BadInput(clash.path, obstacle, "Take one side, or use `convoy conflicts resolve`")
-    return form.text(name).replace("\n", "\r\n" if b"\r\n" in marked else "\n").encode()
+    return form.text(name).replace("\n", "\r\n" if b"\r\n" in _both_sides(clash) else "\n").encode()
 
 
 def _shown(visit: Visit, opened: Opened, clash: Clash) -> ShownClash:
@@ -109,9 +109,9 @@ def _shown(visit: Visit, opened: Opened, clash: Clash) -> ShownClash:
         side: shown_diffs(visit, [file_diff(clash.path, "".join(f"{line}\n" for line in lines))])
         for side, lines in side_diffs(clash, CONTEXT_LINES)
     }
-    marked = _marked(clash)
-    obstacle = _obstacle(marked, visit.fleet.redact) if clash.sides else "it can't be merged line by line"
-    return ShownClash(clash, deleted_by(opened, clash), sides, "" if obstacle else marked.decode(), obstacle)
+    obstacle = _obstacle(clash, visit.fleet.redact)
+    text = "" if obstacle else _marked(clash).decode()
+    return ShownClash(clash, deleted_by(opened, clash), sides, text, obstacle)
 
 
 def _marked(clash: Clash) -> bytes:
@@ -119,12 +119,19 @@ def _marked(clash: Clash) -> bytes:
     return mark_conflicts(sides.base, sides.ours or b"", sides.theirs or b"") if sides else b""
 
 
-def _obstacle(content: bytes, redact: Redact) -> str:
-    """Return why a content would not come back from a browser as it is."""
-    if len(content) > MAX_EDITED_BYTES:
+def _both_sides(clash: Clash) -> bytes:
+    """Return both versions, to look at their line ends: git's markers may have others."""
+    return (clash.sides.ours or b"") + (clash.sides.theirs or b"") if clash.sides else b""
+
+
+def _obstacle(clash: Clash, redact: Redact) -> str:
+    """Return why a file would not come back from a browser as it is; empty if it would."""
+    if clash.sides is None:
+        return "it can't be merged line by line"
+    if max(len(side or b"") for side in clash.sides) > MAX_EDITED_BYTES:
         return f"it has more than {MAX_EDITED_BYTES:,} bytes"
     try:
-        text = content.decode()
+        text = _both_sides(clash).decode()
     except UnicodeDecodeError:
         return "it is not UTF-8"
     if displayed(text, redact) != text:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.board.pages.lanes import LaneSources, read_lane, read_sources
+from codeconvoy.orchestrator.board.pages.lanes import LaneSources, TaskLane, read_lane, read_sources
 from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, continuations, needs_of_job
 from codeconvoy.orchestrator.board.text import job_title
 from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
@@ -63,6 +63,7 @@ async def show(visit: Visit) -> PageView:
     paged = Paged.of(len(listed), LANES_PER_PAGE, visit.number("page", 1))
     change_page = Paged.of(len(changes), CHANGES_PER_PAGE, visit.number("changes", 1))
     green, landed_at = _last_green(job, gate), _landing_times(sources, changes)
+    lanes = [await read_lane(visit, sources, state) for state in listed[paged.first : paged.end]]
     values = {
         "job": job,
         "needs": await needs_of_job(visit, job, continued),
@@ -72,7 +73,8 @@ async def show(visit: Visit) -> PageView:
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
         "axis": TimeAxis(job.submitted_at, job.updated_at if job.ended else max(job.updated_at, fleet.now())),
-        "lanes": [await read_lane(visit, sources, state) for state in listed[paged.first : paged.end]],
+        "lanes": lanes,
+        "dependencies": _dependencies(lanes),
         "is_complete": sources.is_complete,
         "paged": paged,
         "chosen": chosen,
@@ -112,6 +114,17 @@ def _place_of(job: JobState, state: TaskState) -> tuple[int, int]:
     work = state.task.work
     is_first = isinstance(work, PlanWork) or (isinstance(work, CheckWork) and work.is_preflight)
     return -1 if is_first else len(job.units), state.number
+
+
+def _dependencies(lanes: Sequence[TaskLane]) -> list[tuple[int | None, int, int]]:
+    """Return when each need has ended, its row, and the row of the task that needs it."""
+    rows = {lane.state.task.task_id: row for row, lane in enumerate(lanes) if lane.spans}
+    return [
+        (lanes[rows[need]].spans[-1].end, rows[need], row)
+        for row, lane in enumerate(lanes)
+        for need in lane.state.needs
+        if need in rows
+    ]
 
 
 def _last_green(job: JobState, gate: GateState | None) -> int:

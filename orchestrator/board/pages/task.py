@@ -24,10 +24,14 @@ from codeconvoy.schemas.job.voting import ballots_of
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.votes import Ballot
+from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
+from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.tasks.command_outputs import read_output
 
-ENTRIES_PER_PAGE = 60
+ENTRIES_PER_PAGE = 200
 MAX_OUTPUT_CHARS = 50_000
+_QUOTED_CHARS = 200
+"""The start by which a message is recognised in a prompt, since a transcript cuts long ones."""
 
 
 async def show(visit: Visit) -> PageView:
@@ -35,8 +39,9 @@ async def show(visit: Visit) -> PageView:
     (job, state), fleet = await visit.task(), visit.fleet
     task = state.task
     sources = await read_sources(visit, job, await read_gate(fleet.workspaces(), job))
-    entries, _ = await fleet.prompts().transcript(task.workspace, task.task_id)
-    paged = Paged.of(len(entries), ENTRIES_PER_PAGE, visit.number("entries", len(entries)))
+    transcript, _ = await fleet.prompts().transcript(task.workspace, task.task_id)
+    entries = conversation_of(task, transcript, fleet.redact)
+    paged = Paged.of(len(entries), ENTRIES_PER_PAGE, visit.number("entries", 1))  # counted from the end
     continued = continuations(await visit.jobs()) if job.ended else {}
     # Drafts and outputs are on `results`, and nothing but that log shows that there are new ones.
     version = (
@@ -68,9 +73,10 @@ async def show(visit: Visit) -> PageView:
         "decisions": [one for one in open_decisions(job) if task.task_id in (one.task_id, one.author)],
         "has_conflict": waits(state),
         "votes": votes_on(job, state) or _votes_on_file(job, state),
-        "entries": entries[max(0, paged.end - ENTRIES_PER_PAGE) : paged.end],
+        "entries": entries[len(entries) - paged.end : len(entries) - paged.first],
         "paged": paged,
-        "calls": () if entries else await turns_of(fleet.prompts(), task.workspace, task.task_id),
+        "has_transcript": bool(transcript),
+        "calls": () if transcript else await turns_of(fleet.prompts(), task.workspace, task.task_id),
         "diffs": [(title, number, shown_diffs(visit, files)) for title, number, files in diffs],
         "outputs": outputs,
         "unread": unread,
@@ -82,6 +88,23 @@ async def show(visit: Visit) -> PageView:
     }
     is_quiet = not state.status.is_open and sources.is_complete and not unread
     return PageView("task.html", task_title(state), values, QUIET_SECONDS if is_quiet else LIVE_SECONDS)
+
+
+def conversation_of(
+    task: Task, transcript: Sequence[TranscriptEntry], redact: Redact
+) -> list[tuple[str, str, str]]:
+    """Return the kind, speaker and text of each entry. A message follows the prompt that delivered it."""
+    entries, pending = [("goal", "goal", task.goal)] if task.goal else [], list(task.messages)
+    for entry in transcript:
+        entries.append((entry.kind, entry.kind, entry.text))
+        while (
+            pending
+            and entry.kind is EntryKind.PROMPT
+            and redact(str(pending[0]))[:_QUOTED_CHARS] in entry.text
+        ):
+            message = pending.pop(0)
+            entries.append(("user", message.by or "convoy", message.text))
+    return [*entries, *(("user", message.by or "convoy", message.text) for message in pending)]
 
 
 def _votes_on_file(job: JobState, state: TaskState) -> Sequence[Ballot]:

@@ -15,7 +15,7 @@ import msgspec
 from aiohttp import web
 
 from codeconvoy.orchestrator.board.fleet_access import FleetAccess, Offsets
-from codeconvoy.orchestrator.board.rendering import Renderer
+from codeconvoy.orchestrator.board.rendering import Renderer, digest_of
 from codeconvoy.orchestrator.board.text import displayed
 from codeconvoy.orchestrator.board.visit import PageView
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
@@ -112,7 +112,8 @@ class LivePage:
         if isinstance(last.error, Unavailable):  # the page keeps what it shows
             self._next_at = self._due_at = time.monotonic() + RETRY_SECONDS
             return
-        page = {"title": self._renderer.title(last.view), "html": self._renderer.content(last.view)}
+        html = self._renderer.content(last.view)
+        page = {"title": self._renderer.title(last.view), "html": html, "digest": digest_of(html)}
         # A page that is slow to render rests as long, so that it never takes a whole core.
         now = time.monotonic()
         self._next_at = now + min(now - began, RETRY_SECONDS)

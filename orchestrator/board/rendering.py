@@ -1,5 +1,6 @@
 """Renders views as HTML. Every value passes the redactor, and is escaped."""
 
+import hashlib
 from typing import Any
 
 import jinja2
@@ -62,6 +63,16 @@ class Renderer:
 
     def page(self, view: PageView, *, problem: str = "", is_live: bool = True) -> str:
         """Render a whole page."""
+        content = self.content(view)
         return self._templates.get_template("page.html").render(
-            title=self.title(view), content=Markup(self.content(view)), problem=problem, is_live=is_live
+            title=self.title(view),
+            content=Markup(content),
+            digest=digest_of(content),
+            problem=problem,
+            is_live=is_live,
         )
+
+
+def digest_of(content: str) -> str:
+    """Identify the content of a page, so that a browser need not apply what it shows already."""
+    return hashlib.sha256(content.encode()).hexdigest()[:16]

@@ -183,3 +183,5 @@ async def _report_alive(request: web.Request) -> web.Response:
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:
     response.headers.update({**HEADERS, "Server": "codeconvoy"})
+    if request.path.startswith("/static/"):  # a browser keeps these, and asks whether they have changed
+        response.headers["Cache-Control"] = "no-cache"

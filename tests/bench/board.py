@@ -58,8 +58,11 @@ def measure(ground: Ground) -> Iterator[Figure]:
         yield Figure("CPU of a board without visitors", _cpu_a_minute(board, idle), "s a minute")
         with opened(browser, link) as page:
             for name in ("first", "again"):
+                page.goto("/")
+                before = cpu_seconds([board.pid])
                 seconds = _open(page, f"/jobs/{job_id}", "#timeline:not([aria-busy]) .lane .mark")
                 how = f"{count} tasks and {ended.facts} facts, until its first page of lanes is drawn"
+                how += f"; the board's own CPU time is {cpu_seconds([board.pid]) - before:.2f} s"
                 yield _aimed(f"a large job opens, {name}", seconds, how)
             yield Figure("CPU with that page open", _cpu_a_minute(board, idle), "s a minute")
             seconds = _open(page, "/workspaces/huge/changes/1", ".folded")
@@ -89,26 +92,23 @@ def _wait_for(page: Page, condition: str) -> None:
 
 def _event_delays(fleet: Fleet, page: Page, job_id: str, events: int) -> list[float]:
     job = fleet.wait_job(job_id, lambda job: bool(job.units), "the job has its tasks")
-    task = next(state.task for state in job.tasks.values() if isinstance(state.task.work, EditWork))
+    tasks = [task_id for task_id, state in job.tasks.items() if isinstance(state.task.work, EditWork)]
     page.goto(f"/jobs/{job_id}")
     expect(page.locator("#timeline:not([aria-busy]) .lane rect").first).to_be_attached()
 
-    async def delay(reason: str, connected: Connected) -> float:
+    async def delay(task_id: str, connected: Connected) -> float:
         await connected.bus.partition_counts([])
-        began = time.monotonic()
-        await say(
-            connected,
-            job_id,
-            TaskDelayed(task_id=task.task_id, round=1, agent_id="bench", reason=reason),
-            reason,
+        began, fact = (
+            time.monotonic(),
+            TaskDelayed(task_id=task_id, round=1, agent_id="bench", reason="outage"),
         )
+        await say(connected, job_id, fact, task_id)
         return began
 
     delays = []
-    for number in range(events):
-        reason = f"outage {'abcdefghij'[number]}."
-        began = fleet.ask(partial(delay, reason))
-        _wait_for(page, f"document.getElementById('lane-{task.task_id}').textContent.includes({reason!r})")
+    for task_id in tasks[:events]:
+        began = fleet.ask(partial(delay, task_id))
+        _wait_for(page, f"document.getElementById('lane-{task_id}').textContent.includes('outage')")
         delays.append(time.monotonic() - began)
     return delays
 

@@ -64,6 +64,7 @@ async def show(visit: Visit) -> PageView:
     change_page = Paged.of(len(changes), CHANGES_PER_PAGE, visit.number("changes", 1))
     green, landed_at = _last_green(job, gate), _landing_times(sources, changes)
     lanes = [await read_lane(visit, sources, state) for state in listed[paged.first : paged.end]]
+    axis = TimeAxis(job.submitted_at, job.updated_at if job.ended else max(job.updated_at, fleet.now()))
     values = {
         "job": job,
         "needs": await needs_of_job(visit, job, continued),
@@ -72,7 +73,7 @@ async def show(visit: Visit) -> PageView:
         "usd": sources.usd,
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
-        "axis": TimeAxis(job.submitted_at, job.updated_at if job.ended else max(job.updated_at, fleet.now())),
+        "axis": axis,
         "lanes": lanes,
         "dependencies": _dependencies(lanes),
         "is_complete": sources.is_complete,
@@ -81,7 +82,9 @@ async def show(visit: Visit) -> PageView:
         "counts": {name: sum(map(test, states)) for name, test in FILTERS.items()},
         "changes": changes[::-1][change_page.first : change_page.end],
         "change_page": change_page,
-        "landed_at": landed_at,
+        "landed": list(landed_at),
+        # Changes that are too close to be distinguished share a dot.
+        "dots": {round(2 * axis.x(at)): (number, at) for number, at in landed_at.items()}.values(),
         "green": green,
         "green_at": max((at for number, at in landed_at.items() if number <= green), default=None),
         "shared": _shared_files(sources, changes),

@@ -36,8 +36,10 @@ function connect() {
   };
 }
 
-function update({ title, html }) {
+function update({ title, html, digest }) {
   document.title = title;
+  if (digest === content.dataset.digest) return;
+  content.dataset.digest = digest;
   const drafts = [...content.querySelectorAll("form[data-edited]")];
   const followed = [...content.querySelectorAll("[data-follow]")];
   const scrolledUp = followed.filter((box) => box.scrollHeight - box.scrollTop - box.clientHeight > 40);
@@ -82,7 +84,9 @@ async function send(form, button) {
       sessionStorage.setItem("notice", message);
       location.assign(url);
     } else {
-      connect(); // the updates that were held back from the form
+      // Fetch the updates that were held back from the form.
+      delete content.dataset.digest;
+      connect();
     }
   } catch {
     announce("The board did not answer. It is safe to send the form again.", true);

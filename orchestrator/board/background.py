@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from codeconvoy.orchestrator.board.address import BoardOptions
 
-STOP_SECONDS = 5.0
+STOP_SECONDS = 15.0
 
 
 @contextmanager

@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Offsets:
+class ProjectionOffsets:
     """How far the projections have read each partition. If they are the same, nothing has happened."""
 
     jobs: tuple[int, ...]
@@ -53,7 +53,7 @@ class FleetSession:
         self._asked_at: float | None = None
         self._probing = asyncio.create_task(self._probe_broker())
 
-    async def offsets(self) -> Offsets:
+    async def offsets(self) -> ProjectionOffsets:
         """Read how far the projections are.
 
         Raises:
@@ -66,7 +66,7 @@ class FleetSession:
                 remedy = "If this lasts, check that a projector runs: `convoy doctor`"
                 raise self.broker_error or Unavailable("Redis", "the logs are being folded into it", remedy)
             found.append(tuple(one.offset for one in loaded))
-        return Offsets(*found)
+        return ProjectionOffsets(*found)
 
     @property
     def broker_error(self) -> ConvoyError | None:
@@ -75,7 +75,16 @@ class FleetSession:
             return self._broker_error or Unavailable("Kafka", "it does not answer", "Check that it runs")
         return self._broker_error
 
-    async def jobs(self, offsets: Offsets) -> Sequence[JobState]:
+    def check_broker(self) -> None:
+        """Fail at once if the broker is known to be away. One that is only slow is waited for.
+
+        Raises:
+            ConvoyError: the last probe has failed.
+        """
+        if self._broker_error is not None:
+            raise self._broker_error.with_traceback(None)
+
+    async def jobs(self, offsets: ProjectionOffsets) -> Sequence[JobState]:
         """Return all jobs, the latest first."""
         return await self.cached("jobs", offsets.jobs, self.fleet.jobs().jobs)
 

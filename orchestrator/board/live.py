@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import msgspec
 from aiohttp import web
 
-from codeconvoy.orchestrator.board.fleet_access import FleetAccess, Offsets
+from codeconvoy.orchestrator.board.fleet_access import FleetAccess, ProjectionOffsets
 from codeconvoy.orchestrator.board.rendering import Renderer, digest_of
 from codeconvoy.orchestrator.board.text import displayed
 from codeconvoy.orchestrator.board.visit import PageView
@@ -32,7 +32,7 @@ class Rendered:
     """A view, or the view of the error that it has raised."""
 
     view: PageView
-    offsets: Offsets | None
+    offsets: ProjectionOffsets | None
     """Read before the view; None if they could not be read."""
     error: ConvoyError | None = None
 
@@ -92,7 +92,7 @@ class LivePage:
                 updating.exception()  # a write to the same closed connection
         return self._response
 
-    async def _look(self) -> tuple[Offsets | None, ConvoyError | None]:
+    async def _look(self) -> tuple[ProjectionOffsets | None, ConvoyError | None]:
         try:
             async with self._access.session() as session:
                 error = self._last.error if self._last else None
@@ -101,7 +101,7 @@ class LivePage:
         except ConvoyError as error:
             return None, error
 
-    def _is_due(self, offsets: Offsets) -> bool:
+    def _is_due(self, offsets: ProjectionOffsets) -> bool:
         last, now = self._last, time.monotonic()
         has_news = last is None or (last.view.follows_logs and last.offsets != offsets)
         return now >= (self._next_at if has_news else self._due_at)

@@ -52,6 +52,9 @@ class Renderer:
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["can_act"] = not is_read_only
+        # The largest page would otherwise spend a quarter of its first load on this.
+        for name in ("parts", "actions", "needs", "timeline", "job"):
+            self._templates.get_template(f"{name}.html")
 
     def content(self, view: PageView) -> str:
         """Render the part of a page that changes."""

@@ -51,7 +51,8 @@ ACTIONS: Mapping[str, Action] = {
 }
 MAX_REQUEST_BYTES = 32 * 2**20
 RENDER_SECONDS = 30.0
-STOP_SECONDS = 2.0
+STOP_SECONDS = 10.0
+"""For open pages to get their last update, and actions their answers."""
 logger = logging.getLogger(__name__)
 
 
@@ -145,8 +146,7 @@ class _Board:
         try:
             form = await read_form(request)
             async with self._visit(request) as visit:
-                if (away := visit.session.broker_error) is not None:
-                    raise away.with_traceback(None)
+                visit.session.check_broker()
                 done = await action(visit, form)
         except ConvoyError as error:
             if wants_json:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from codeconvoy.orchestrator.board.address import BoardOptions
-from codeconvoy.orchestrator.board.fleet_access import FleetSession, Offsets
+from codeconvoy.orchestrator.board.fleet_access import FleetSession, ProjectionOffsets
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -40,7 +40,7 @@ class Visit:
     session: FleetSession
     fleet: Fleet
     """Its clients are closed when the visit ends."""
-    offsets: Offsets
+    offsets: ProjectionOffsets
     given: Mapping[str, str]
     """The variables of the URL's path and query."""
 
@@ -78,8 +78,7 @@ class Visit:
         """Read something from Kafka once for each version. If the broker is unavailable, fail at once."""
 
         async def checked() -> T:
-            if (error := self.session.broker_error) is not None:
-                raise error.with_traceback(None)
+            self.session.check_broker()
             return await read()
 
         return await self.session.cached(name, version, checked)

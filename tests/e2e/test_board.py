@@ -365,11 +365,13 @@ def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):
     place.fleet.convoy("cancel", job_id).good()
 
 
-def test_a_run_at_a_terminal_serves_a_board_until_its_end(browser, place):
+def test_a_run_at_a_terminal_serves_a_board_until_its_end(world, browser, place):
     job = place.fleet.job_file(place.job(task("Ask", "SAY QUESTION: Which file?")))
     with at_terminal(["run", job], place.fleet.environment) as (run, link), opened(browser, link) as page:
-        page.get_by_label("Your answer").fill("RUN echo new > file\nSAY Done")
+        page.get_by_label("Your answer").fill("RUN echo new > file\nHOLD run\nSAY Done")
         click(page, "Answer")
+        expect(lane(page, "Ask")).to_contain_text("echo new")
+        world.model.released["run"].set()
         expect(page.get_by_role("alert")).to_contain_text("This board has stopped")
         expect(page.locator("#heading .badge")).to_have_text("succeeded")
         assert run.wait(JOB_SECONDS) == 0

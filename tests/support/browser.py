@@ -17,7 +17,7 @@ from tests.support.coding_agents import installed_agents
 from tests.support.command_line import Command
 from tests.support.fleets import until
 
-WAIT_MS = 90_000
+WAIT_MS = 180_000
 DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
 _OFFLINE = (

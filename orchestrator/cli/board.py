@@ -1,6 +1,7 @@
 """`convoy board`, and the boards that other commands serve beside their own work."""
 
 import asyncio
+import logging
 import os
 import re
 import signal
@@ -24,7 +25,7 @@ from codeconvoy.orchestrator.board.urls import job_url
 from codeconvoy.orchestrator.cli.common import Panel, not_empty, print_note, stdout
 from codeconvoy.orchestrator.cli.own_fleet import running_fleet
 from codeconvoy.orchestrator.fleet.connection import find_redactor, roles_of
-from codeconvoy.orchestrator.fleet.logs import log_to_stderr
+from codeconvoy.orchestrator.fleet.logs import kafka_client, log_to_stderr
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.local.leases import is_on_demand, lease
@@ -76,6 +77,7 @@ def board(
             )
     roles_of(settings)  # a mistake in the roles file is reported now, and not on every page
     log_to_stderr("warning", find_redactor(os.environ))
+    kafka_client().setLevel(logging.CRITICAL)  # the page reports an unavailable broker
     with terminating(), ExitStack() as stack:
         leases, turn = ExitStack(), threading.Lock()
 

@@ -156,4 +156,4 @@ def _shared_files(sources: LaneSources, changes: Sequence[Change]) -> list[tuple
             for path in {*state.changed, *named, *(activity.files if activity else ())}:
                 tasks.setdefault(path, []).append(state)
     shared = [(path, path in landed, states) for path, states in tasks.items() if len(states) > 1]
-    return sorted(shared, key=lambda one: (-len(one[2]), one[0]))
+    return sorted(shared, key=lambda one: (not one[1], -len(one[2]), one[0]))

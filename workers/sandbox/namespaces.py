@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -122,7 +123,7 @@ def _answer(opener: socket.socket, pid: int) -> Namespaces | None:
 
 
 def map_ids(pid: int) -> bool:
-    """Map the ids of a process's user namespace: all of ours, or if that is forbidden, our own to nobody.
+    """Map the ids of a process's user namespace: all of ours, or if that is impossible, our own to nobody.
 
     Returns:
         True if the process can become somebody else than root of the host.
@@ -132,11 +133,13 @@ def map_ids(pid: int) -> bool:
         with open(f"/proc/self/{kind}_map") as file:
             extents = [line.split() for line in file]
         everything = "".join(f"{inside} {inside} {count}\n" for inside, _, count in extents)
-        try:
-            write_setting(f"/proc/{pid}/{kind}_map", everything)
-        except PermissionError:
-            all_mapped = False
-            if kind == "gid":
-                write_setting(f"/proc/{pid}/setgroups", "deny")
-            write_setting(f"/proc/{pid}/{kind}_map", f"{NOBODY} {own} 1")
+        # A rootless container may have a single id. Mapping that to itself succeeds, but leaves out nobody.
+        if any(0 <= NOBODY - int(inside) < int(count) for inside, _, count in extents):
+            with suppress(PermissionError):
+                write_setting(f"/proc/{pid}/{kind}_map", everything)
+                continue
+        all_mapped = False
+        if kind == "gid":
+            write_setting(f"/proc/{pid}/setgroups", "deny")
+        write_setting(f"/proc/{pid}/{kind}_map", f"{NOBODY} {own} 1")
     return all_mapped or os.geteuid() != 0

@@ -28,6 +28,8 @@ MAX_FILES_PER_JOB = 3_000
 MAX_TASKS_PER_JOB = 10_000
 PRIORITY_HEADER = "priority"
 """The header that holds a task's priority in decimal, so that a worker can order tasks without decoding."""
+OPTIONAL_SETTINGS = frozenset({"compression.type"})
+"""Settings of topics that a fleet works without. Some managed brokers refuse or ignore them."""
 
 _ROLE = re.compile(r"[a-z][a-z0-9-]{0,39}\Z")
 _FOREVER = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}

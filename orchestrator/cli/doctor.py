@@ -52,7 +52,7 @@ def doctor(
     else:
         console = stdout()
         for finding in found:
-            line = f"{MARKS[finding.grade]:<5}{finding.what:<14}{plain(finding.says)}"
+            line = f"{MARKS[finding.grade]:<5}{finding.what:<13} {plain(finding.says)}"
             console.print(line, style=STYLES[finding.grade], soft_wrap=True)
             if finding.remedy:
                 console.print(f"{'':<19}→ {plain(finding.remedy)}", soft_wrap=True)

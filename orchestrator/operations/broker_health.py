@@ -22,7 +22,7 @@ from codeconvoy.orchestrator.operations.rights import (
 )
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
-from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, Topics
+from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, OPTIONAL_SETTINGS, Topics
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
@@ -180,8 +180,9 @@ async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed:
 
 
 def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Finding | None:
-    """What is wrong with the settings of topics that somebody else has created."""
+    """The worst difference between the settings that topics have and those that the fleet would give them."""
     wanted = {item.name: item.config for item in topics.settings(SERVICE_ROLES) if item.name in existing}
+    note = None
     for name, found in admin.settings(list(wanted)).items():
         wrong = {key: value for key, value in wanted[name].items() if found.get(key, value) != value}
         if wrong:
@@ -191,8 +192,11 @@ def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Fi
                 'kafka-configs.sh --bootstrap-server "$CONVOY_KAFKA" --alter '
                 f"--topic {name} --add-config {change}"
             )
-            return Finding("topic settings", Grade.BAD, says, remedy)
-    return None
+            if not wrong.keys() <= OPTIONAL_SETTINGS:
+                return Finding("topic settings", Grade.BAD, says, remedy)
+            says += ", so the broker's size limit applies to compressed records only"
+            note = Finding("topic settings", Grade.NOTE, says, f"If the broker allows it: {remedy}")
+    return note
 
 
 def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:

@@ -4,6 +4,7 @@ It also runs on librdkafka's mock cluster (`embedded=True`), which chooses the p
 """
 
 import asyncio
+import logging
 import time
 from collections.abc import Mapping, Sequence
 
@@ -12,6 +13,7 @@ from confluent_kafka.admin import AdminClient, TopicMetadata  # type: ignore[att
 from confluent_kafka.cimpl import NewTopic
 from typing_extensions import override
 
+from codeconvoy.schemas.topics import OPTIONAL_SETTINGS
 from codeconvoy.workers.bus.kafka.client import (
     PATIENCE_SECONDS,
     RETRY_SECONDS,
@@ -29,6 +31,8 @@ from codeconvoy.workers.bus.protocol import Bus, RebalanceListener
 _METADATA_SECONDS = 5.0
 _CREATE_SECONDS = 30.0
 _POLL_SECONDS = 0.1
+_REFUSED_SETTING = (KafkaError.POLICY_VIOLATION, KafkaError.INVALID_CONFIG, KafkaError.INVALID_REQUEST)
+_LOG = logging.getLogger(__name__)
 
 Client = KafkaConsumer | KafkaProducer | KafkaReader
 
@@ -139,10 +143,16 @@ class KafkaBus(Bus):
             except KafkaException as error:
                 if is_retriable(error.args[0]):
                     raise
+                if error.args[0].code() in _REFUSED_SETTING and OPTIONAL_SETTINGS & left[name].keys():
+                    _LOG.info("creating %s without its optional settings: %s", name, error.args[0].str())
+                    left[name] = {key: left[name][key] for key in left[name].keys() - OPTIONAL_SETTINGS}
+                    continue
                 # Another process of the fleet, or an earlier attempt, may have created it.
                 if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
                     raise self._complaints.unavailable(error.args[0], f"creating topic {name}") from error
             del left[name]
+        if left:
+            self._create_left(left, partitions)
 
     def _await_topics(self, names: Sequence[str]) -> None:
         deadline = time.monotonic() + RETRY_SECONDS

@@ -1,17 +1,17 @@
 # A whole fleet on one machine: docker compose -f deploy/compose.yaml up -d --build
 #
-# The roles that need no model run by default; those that do are in the profile `models`:
-#   OPENAI_API_KEY=… docker compose -f deploy/compose.yaml --profile models up -d
+# The roles that need no model run by default. The others are in the profiles `models` and `agents`:
+#   ANTHROPIC_API_KEY=… OPENAI_API_KEY=… docker compose -f deploy/compose.yaml --profile agents up -d --build
+# docs/operating.md lists all profiles.
 # Repositories go into CONVOY_REPOSITORIES on the host (./repositories beside this file by default) and
 # are named as /repositories/NAME in a job. CONVOY_UID must own them: git refuses other people's.
 #   docker compose -f deploy/compose.yaml run --rm convoy run /repositories/job.yaml
 name: codeconvoy
 
 x-process: &process
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
   image: codeconvoy:0.1.0
+  # The service `image` builds it.
+  pull_policy: never
   user: "${CONVOY_UID:-1000}:${CONVOY_GID:-1000}"
   environment: &environment
     CONVOY_KAFKA: kafka:9092
@@ -20,37 +20,81 @@ x-process: &process
     CONVOY_PARTITIONS: ${CONVOY_PARTITIONS:-12}
     CONVOY_ROLES: /etc/codeconvoy/roles.toml
     CONVOY_CACHE: /var/cache/codeconvoy
+    # Running agents get this long to finish when their container is stopped.
+    CONVOY_GRACE_SECONDS: 120
     # A collector's URL; empty: nothing is traced.
     CONVOY_OTEL_ENDPOINT: ${CONVOY_OTEL_ENDPOINT:-}
   volumes:
     - ./roles.toml:/etc/codeconvoy/roles.toml:ro
-  depends_on:
+  depends_on: &needed
+    image:
+      condition: service_started
     kafka:
       condition: service_healthy
     redis:
       condition: service_healthy
   restart: unless-stopped
-  # Long enough to drain what is in flight.
-  stop_grace_period: 45s
+  # A minute more than CONVOY_GRACE_SECONDS, to hand over the rest.
+  stop_grace_period: 180s
+
+x-openai: &openai
+  OPENAI_API_KEY: ${OPENAI_API_KEY:-}
+  OPENAI_BASE_URL: ${OPENAI_BASE_URL:-}
+
+x-anthropic: &anthropic
+  ANTHROPIC_API_KEY: ${ANTHROPIC_API_KEY:-}
+  ANTHROPIC_AUTH_TOKEN: ${ANTHROPIC_AUTH_TOKEN:-}
+  ANTHROPIC_CUSTOM_HEADERS: ${ANTHROPIC_CUSTOM_HEADERS:-}
+  ANTHROPIC_BASE_URL: ${ANTHROPIC_BASE_URL:-}
 
 x-model: &model
   <<: *process
   profiles: [models]
   environment:
-    <<: *environment
-    OPENAI_API_KEY: ${OPENAI_API_KEY:-}
-    OPENAI_BASE_URL: ${OPENAI_BASE_URL:-}
-    ANTHROPIC_API_KEY: ${ANTHROPIC_API_KEY:-}
-    ANTHROPIC_AUTH_TOKEN: ${ANTHROPIC_AUTH_TOKEN:-}
-    ANTHROPIC_CUSTOM_HEADERS: ${ANTHROPIC_CUSTOM_HEADERS:-}
-    ANTHROPIC_BASE_URL: ${ANTHROPIC_BASE_URL:-}
+    <<: [*environment, *openai, *anthropic]
 
 x-git-volumes: &git-volumes
   - ./roles.toml:/etc/codeconvoy/roles.toml:ro
   - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
   - cache:/var/cache/codeconvoy
 
+x-sandbox: &sandbox
+  <<: *process
+  # Agents and checks need the same tools: CONVOY_SANDBOX_IMAGE names an image with your project's.
+  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy:0.1.0}
+  pull_policy: missing
+  volumes: *git-volumes
+  # A sandbox needs namespaces and a /proc of its own, which Docker forbids by default.
+  security_opt: ["seccomp:unconfined", "apparmor:unconfined", "systempaths=unconfined"]
+
+x-agent: &agent
+  <<: *sandbox
+  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy-agents:0.1.0}
+  depends_on:
+    <<: *needed
+    agents-image:
+      condition: service_started
+
 services:
+  # These two only build. If several services build the same tag at once, all but one can fail.
+  image:
+    image: codeconvoy:0.1.0
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+    deploy:
+      replicas: 0
+
+  agents-image:
+    profiles: [agents, claude-code, codex]
+    image: codeconvoy-agents:0.1.0
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      target: agents
+    deploy:
+      replicas: 0
+
   kafka:
     image: apache/kafka:4.1.0
     environment:
@@ -129,10 +173,7 @@ services:
     command: ["worker", "merge", "--metrics-port", "9100"]
 
   runner:
-    <<: *process
-    volumes: *git-volumes
-    # The sandbox of agents' tests needs namespaces and a /proc of its own, which Docker forbids by default.
-    security_opt: ["seccomp:unconfined", "apparmor:unconfined", "systempaths=unconfined"]
+    <<: *sandbox
     command: ["worker", "runner", "--metrics-port", "9100"]
 
   pyupgrade:
@@ -190,6 +231,32 @@ services:
   planner:
     <<: *model
     command: ["worker", "planner", "--metrics-port", "9100"]
+
+  claude-code:
+    <<: *agent
+    profiles: [agents, claude-code]
+    environment:
+      <<: [*environment, *anthropic]
+    command: ["worker", "claude-code", "--metrics-port", "9100"]
+
+  codex:
+    <<: *agent
+    profiles: [agents, codex]
+    environment:
+      <<: [*environment, *openai]
+    command: ["worker", "codex", "--metrics-port", "9100"]
+
+  # At http://127.0.0.1:8080. Without CONVOY_BOARD_TOKEN, its log has a link with a random token.
+  board:
+    <<: *process
+    profiles: [board]
+    environment:
+      <<: *environment
+      CONVOY_BOARD_TOKEN: ${CONVOY_BOARD_TOKEN:-}
+    volumes: *git-volumes
+    ports:
+      - 127.0.0.1:8080:8080
+    command: ["board", "--host", "0.0.0.0", "--port", "8080"]
 
   prometheus:
     image: prom/prometheus:v3.5.0

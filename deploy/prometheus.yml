@@ -34,3 +34,6 @@ scrape_configs:
           - tester
           - merger
           - planner
+          # Of the profile `agents`.
+          - claude-code
+          - codex

@@ -1,7 +1,7 @@
 """Installs coding agents, once, and runs them on loopback.
 
-The versions are those in `data/agents`, and in `data/more_agents` for `make agents`. They are kept between
-sessions, beside the jars of the local Kafka.
+The versions are the image's, in `deploy/agents`, and those in `data/more_agents` for `make agents`. They are
+kept between sessions, beside the jars of the local Kafka.
 """
 
 import asyncio
@@ -20,6 +20,7 @@ from codeconvoy.schemas.errors import Unavailable
 from tests.support.services import jar_cache
 
 _DATA = Path(__file__).parent.parent / "data"
+_OF_THE_IMAGE = Path(__file__).parents[2] / "deploy" / "agents"
 INSTALL_SECONDS = 280.0
 PIP_SECONDS = 1_200.0
 """Aider needs a hundred packages."""
@@ -37,13 +38,13 @@ class Ended:
     err: str
 
 
-def installed_agents(name: str = "agents") -> Path:
-    """Return the directory of the programs that a directory of `data` lists: `claude` and `codex`.
+def installed_agents(name: str = "") -> Path:
+    """Return the directory of the programs that a directory of `data` lists, or of `claude` and `codex`.
 
     Raises:
         Unavailable: npm or pip is missing, or can't install them.
     """
-    packages = _DATA / name
+    packages = _DATA / name if name else _OF_THE_IMAGE
     lock = b"".join(file.read_bytes() for file in sorted(packages.iterdir()))
     place = jar_cache() / f"agents-{hashlib.sha256(lock).hexdigest()[:12]}"
     place.mkdir(parents=True, exist_ok=True)

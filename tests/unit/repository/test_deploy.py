@@ -1,6 +1,8 @@
 """Reads deploy/ and the command line: what is deployed is what there is."""
 
+import json
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -11,12 +13,15 @@ from pydantic import AliasChoices
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import CODING_AGENT
+from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.roles.registry import builtin_roles, load_roles
 from tests.support.command_line import Command
-from tests.support.pages import ROOT
+from tests.support.pages import ROOT, check_command
 
 DEPLOY = ROOT / "deploy"
 ENGINES = {"orchestrator", "projector", "detector"}
+AGENTS = {"claude-code": "ANTHROPIC_", "codex": "OPENAI_"}
+"""The coding agents of the image, and how the variables of their accounts begin."""
 METRICS = ["--metrics-port", "9100"]
 
 
@@ -44,8 +49,10 @@ def variables() -> set[str]:
 
 
 def test_every_process_of_the_fleet_is_a_service() -> None:
-    # The image holds no coding agents.
-    roles = {role.name for role in builtin_roles() if role.provider != CODING_AGENT} | set(SERVICE_ROLES)
+    roles = {role.name for role in builtin_roles() if role.provider != CODING_AGENT} | {
+        *SERVICE_ROLES,
+        *AGENTS,
+    }
     expected = {name: [name, *METRICS] for name in ENGINES}
     expected |= {role: ["worker", role, *METRICS] for role in roles}
     assert {name: service["command"] for name, service in processes().items()} == expected
@@ -62,6 +69,49 @@ def test_every_variable_is_a_setting() -> None:
     set_here = {key for service in processes().values() for key in service["environment"]}
     assert set_here <= variables()
     assert {"CONVOY_KAFKA", "CONVOY_REDIS", "CONVOY_PREFIX", "CONVOY_PARTITIONS"} <= set_here
+
+
+def test_the_command_of_the_board_is_one() -> None:
+    check_command(compose()["services"]["board"]["command"])
+
+
+def test_one_service_builds_each_image() -> None:
+    services = compose()["services"]
+    builders = {service["image"]: name for name, service in services.items() if "build" in service}
+    assert len(builders) == sum("build" in service for service in services.values()) == 2
+    for name, service in processes().items():
+        builder = builders[service["image"].removeprefix("${CONVOY_SANDBOX_IMAGE:-").removesuffix("}")]
+        assert builder in service["depends_on"]
+        assert (services[builder]["build"].get("target") == "agents") == (name in AGENTS)
+        if "profiles" in services[builder]:
+            assert set(service["profiles"]) <= set(services[builder]["profiles"])
+
+
+def test_only_services_with_sandboxes_are_unconfined() -> None:
+    unconfined = {name for name, service in compose()["services"].items() if "security_opt" in service}
+    assert unconfined == {"runner", *AGENTS}
+
+
+@pytest.mark.parametrize("role", AGENTS)
+def test_an_agent_is_in_the_image_and_gets_only_its_own_key(role: str) -> None:
+    packages = json.loads((DEPLOY / "agents" / "package.json").read_text())["dependencies"]
+    assert presets()[role].install.split()[-1] in packages
+    foreign = {name for name in processes()[role]["environment"] if not name.startswith("CONVOY_")}
+    assert f"{AGENTS[role]}API_KEY" in foreign and all(name.startswith(AGENTS[role]) for name in foreign)
+
+
+def test_a_container_is_killed_only_after_its_handover() -> None:
+    for service in processes().values():
+        assert service["stop_grace_period"] == f"{service['environment']['CONVOY_GRACE_SECONDS'] + 60}s"
+
+
+def test_the_images_end_with_a_numeric_user_and_find_their_files() -> None:
+    text, ignored = (DEPLOY / "Dockerfile").read_text(), (ROOT / ".dockerignore").read_text().split()
+    _, _, fleet, agents, default = re.split(r"(?m)^FROM ", text)
+    assert [re.findall(r"(?m)^USER (.+)", stage)[-1] for stage in (fleet, agents)] == ["1000:1000"] * 2
+    assert default.strip() == "fleet"
+    sent = {path for line in ignored if line.startswith("!") for path in ROOT.glob(line[1:])}
+    assert {ROOT / name for name in re.findall(r"(?m)(?<= )deploy/(?!Dockerfile)\S+", text)} <= sent
 
 
 def test_the_addresses_are_those_of_the_services() -> None:

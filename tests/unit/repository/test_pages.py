@@ -30,7 +30,7 @@ from codeconvoy.workers.roles.registry import load_roles
 from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline
 
 DOCS = ROOT / "docs"
-LANGUAGES = {"sh", "console", "yaml", "toml", "json", "python", "mermaid", "text"}
+LANGUAGES = {"sh", "console", "yaml", "toml", "json", "python", "dockerfile", "mermaid", "text"}
 """`text` is output, or a drawing."""
 KEYS = dict.fromkeys(("anthropic", "openai", "gemini", "gpu"), "a-key")
 JOB: Mapping[str, Any] = {"goal": "A goal", "files": ["**"], "pipeline": {"generate": ["isort"]}}

@@ -1,0 +1,22 @@
+{{- if .Values.monitoring.alerts.enabled }}
+{{- /* One Prometheus may watch several fleets, so each metric of the rules gets this fleet's matchers. */}}
+{{- $series := include "codeconvoy.series" . }}
+{{- $groups := (.Files.Get "files/alerts.yml" | fromYaml).groups }}
+{{- range $groups }}
+  {{- range .rules }}
+    {{- $marked := regexReplaceAll `(convoy_\w+)(\{([^}]*)\})?` .expr "${1}{<fleet>,${3}}" }}
+    {{- $_ := set . "expr" ($marked | replace ",}" "}" | replace "<fleet>" $series | trim) }}
+    {{- $_ := set .labels "fleet" (printf "%s/%s" $.Release.Namespace $.Release.Name) }}
+  {{- end }}
+{{- end }}
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ quote .Release.Name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- toYaml (merge (deepCopy .Values.monitoring.alerts.labels) (include "codeconvoy.labels" . | fromYaml)) | nindent 4 }}
+spec:
+  groups:
+    {{- toYaml $groups | nindent 4 }}
+{{- end }}

@@ -1,0 +1,232 @@
+"""What the Helm chart renders, and which values it refuses. No cluster is needed."""
+
+import json
+import tomllib
+
+import pytest
+import yaml
+
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.processes.components import SERVICE_SLOTS
+from codeconvoy.schemas.roles import CODING_AGENT
+from codeconvoy.workers.roles.registry import builtin_roles
+from tests.support.fleets import CORE
+from tests.support.kubernetes import CHART, REQUIRED, Refused, render
+from tests.support.pages import ROOT, blocks, check_command
+from tests.support.prometheus import alerts, promtool
+
+MONITORED = {
+    "monitoring": {"podMonitor": {"enabled": True}, "alerts": {"enabled": True}},
+    "keda": {"prometheusAddress": "http://prometheus.invalid:9090"},
+}
+BOARD = {"board": {"enabled": True, "existingSecret": "board"}}
+SCALED = {"autoscaling": {"maxReplicas": 4}}
+OURS, THEIRS = 'job="fleet/convoy"', 'job="other/convoy"'
+
+
+def pods(objects):
+    return {
+        name.removeprefix("convoy-"): one["spec"]["template"]["spec"]
+        for name, one in objects["Deployment"].items()
+    }
+
+
+def container(pod):
+    [only] = pod["containers"]
+    return only
+
+
+def variables(pod):
+    return {one["name"]: one.get("value") for one in container(pod)["env"]}
+
+
+def test_the_default_is_what_every_fleet_needs(tmp_path):
+    objects = render(tmp_path, REQUIRED)
+    assert objects.keys() == {"ConfigMap", "Deployment", "PodDisruptionBudget"}
+    assert pods(objects).keys() == set(CORE)
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    assert container(pods(objects)["git"])["image"] == f"registry.invalid/codeconvoy:{version}"
+
+
+def test_commands_and_settings_exist_and_pods_outlast_their_grace(tmp_path):
+    values = {"board": {"readOnly": True}, "kafka": {"existingSecret": "kafka"}}
+    settings = {f"CONVOY_{name.upper()}" for name in Settings.model_fields}
+    for pod in pods(render(tmp_path, REQUIRED, BOARD, values)).values():
+        check_command(container(pod)["args"])
+        assert variables(pod).keys() <= settings
+        assert pod["terminationGracePeriodSeconds"] == int(variables(pod)["CONVOY_GRACE_SECONDS"]) + 60
+
+
+def test_each_role_gets_a_sandbox_if_it_needs_one_and_scales_by_its_concurrency(tmp_path):
+    own = '[roles.mine]\nkind = "edit"\nprovider = "agent"\nconcurrency = 9\n'
+    own += '[roles.aider]\nprovider = "command"'
+    slots = {role.name: role.concurrency for role in builtin_roles()} | dict(SERVICE_SLOTS) | {"mine": 9}
+    workers = {**dict.fromkeys(slots, SCALED), "packaged": {"sandbox": True}}
+    objects = render(tmp_path, REQUIRED, MONITORED, {"roles": own, "workers": workers})
+    agents = {role.name for role in builtin_roles() if role.provider == CODING_AGENT} - {"aider"}
+    wider = {name for name, pod in pods(objects).items() if "Unconfined" in json.dumps(pod)}
+    assert wider == {*agents, "runner", "mine", "packaged"}
+    assert wider == {name for name, pod in pods(objects).items() if pod.get("hostUsers") is False}
+    assert wider == {name for name, pod in pods(objects).items() if "agents" in container(pod)["image"]}
+    thresholds = {
+        name: one["spec"]["triggers"][0]["metadata"]["threshold"]
+        for name, one in objects["ScaledObject"].items()
+    }
+    assert thresholds == {f"convoy-{name}": str(number) for name, number in slots.items()}
+
+
+def test_each_secret_reaches_only_its_pods(tmp_path):
+    values = {
+        "kafka": {"existingSecret": "s-kafka"},
+        "git": {"writeSecret": "s-write", "readSecret": "s-read"},
+        "components": {"detector": {"kafkaSecret": "s-detector"}},
+        "workers": {
+            "git": {"env": {"GH_TOKEN": {"secretKeyRef": {"name": "s-forge", "key": "token"}}}},
+            "codex": {"envFromSecrets": ["s-openai"]},
+        },
+        "board": {"enabled": True, "existingSecret": "s-board"},
+    }
+    expected = {
+        "s-kafka": {*CORE, "codex", "board"} - {"detector"},
+        "s-detector": {"detector"},
+        "s-write": {"git"},
+        "s-forge": {"git"},
+        "s-read": {"merge", "runner", "codex", "board"},
+        "s-openai": {"codex"},
+        "s-board": {"board"},
+    }
+    found = pods(render(tmp_path, REQUIRED, values))
+    assert {
+        secret: {name for name in found if secret in json.dumps(found[name])} for secret in expected
+    } == expected
+
+
+def test_pod_options_are_merged_and_text_stays_text(tmp_path):
+    text = 'a: "b" {{ .Values }}\n#c'
+    values = {
+        "defaults": {"env": {"A": 10_000_000, "B": "all"}, "envFromSecrets": ["first"], "replicas": 2},
+        "sandbox": {"env": {"B": text}, "envFromSecrets": ["second"]},
+        "workers": {
+            "runner": {"env": {"C": False}, "graceSeconds": 0, "resources": {"limits": {"cpu": 2}}},
+            "merge": {"replicas": 0, "disruptionBudget": {"enabled": False}},
+            "git": {"enabled": False},
+            "isort": {},
+        },
+        "promptFiles": {"rules.md": text},
+    }
+    objects = render(tmp_path, REQUIRED, values)
+    runner = pods(objects)["runner"]
+    assert variables(runner).items() >= {"A": "10000000", "B": text, "C": "false"}.items()
+    assert [one["secretRef"]["name"] for one in container(runner)["envFrom"]] == ["first", "second"]
+    assert container(runner)["resources"]["limits"] == {"cpu": 2, "memory": "18Gi"}
+    assert runner["terminationGracePeriodSeconds"] == 60
+    assert variables(pods(objects)["isort"])["B"] == "all" and "git" not in pods(objects)
+    assert [objects["Deployment"][f"convoy-{name}"]["spec"]["replicas"] for name in ("merge", "isort")] == [
+        0,
+        2,
+    ]
+    assert objects["Deployment"].keys() - objects["PodDisruptionBudget"].keys() == {"convoy-merge"}
+    assert objects["ConfigMap"]["convoy"]["data"]["rules.md"] == text
+
+
+def test_long_names_stay_apart_and_fit_keda(tmp_path):
+    workers = {f"{'r' * 39}{end}": SCALED for end in "ab"}
+    objects = render(tmp_path, REQUIRED, MONITORED, {"workers": workers}, release="n" * 53)
+    assert len(objects["Deployment"]) == len(CORE) + 2
+    assert max(len(f"keda-hpa-{name}") for name in objects["ScaledObject"]) <= 63
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({"image": {"repository": ""}}, "Set image.repository"),
+        ({"kafka": {"bootstrapServers": ""}}, "Set kafka.bootstrapServers"),
+        ({"kafka": {"bootstrapServers": "no-port"}}, "bootstrapServers"),
+        ({"redis": {"existingSecret": ""}}, "Set either redis.url"),
+        ({"redis": {"url": "redis://redis.invalid"}}, "Set either redis.url"),
+        ({"redis": {"existingSecret": "", "url": "redis://:password@redis.invalid"}}, "redis/url"),
+        ({"worker": {}}, "'worker'"),
+        ({"workers": {"git": {"replica": 2}}}, "'replica'"),
+        ({"workers": {"Claude": {}}}, "'Claude'"),
+        ({"workers": {"board": {}}}, "'board'"),
+        ({"components": {"detector": SCALED}}, "'autoscaling'"),
+        ({"sandbox": {"image": None}, "workers": {"codex": {}}}, "Set sandbox.image.repository"),
+        ({"roles": "roles.toml"}, "--set-file"),
+        ({"defaults": {"env": {"CONVOY_GRACE_SECONDS": 900}}}, "The chart sets CONVOY_GRACE_SECONDS"),
+        ({"board": {"enabled": True}}, "Set board.existingSecret"),
+        ({"monitoring": {"alerts": {"enabled": True}}}, "Set monitoring.podMonitor.enabled"),
+        ({"monitoring": {"selector": OURS}, "workers": {"git": SCALED}}, "Set keda.prometheusAddress"),
+        ({**MONITORED, "partitions": 3, "workers": {"git": SCALED}}, "each of the 3 partitions"),
+    ],
+)
+def test_bad_values_are_refused_with_their_name(tmp_path, values, message):
+    with pytest.raises(Refused, match=message):
+        render(tmp_path, REQUIRED, values)
+
+
+def test_the_examples_of_the_page_work_one_after_the_other(tmp_path):
+    examples = [yaml.safe_load(block.text) for block in blocks("yaml") if block.page == "docs/kubernetes.md"]
+    assert "convoy-claude-code" in render(tmp_path, examples[0])["Deployment"]
+    assert render(tmp_path, *examples).keys() >= {"Ingress", "PodMonitor", "PrometheusRule", "ScaledObject"}
+
+
+def test_the_schema_and_the_defaults_name_the_same_pod_options():
+    definitions = json.loads((CHART / "values.schema.json").read_text())["definitions"]
+    described = {"image", *yaml.safe_load((CHART / "values.yaml").read_text())["defaults"]}
+    assert (
+        set(definitions["podOptionName"]["enum"])
+        == definitions["podOptions"]["properties"].keys()
+        == described
+    )
+
+
+def evaluate(directory, rules, *cases):
+    """Have promtool check that queries have these values, if these series have been constant for an hour."""
+    tests = [
+        {
+            "interval": "1m",
+            "input_series": [{"series": name, "values": f"{value}x60"} for name, value in series.items()],
+            "promql_expr_test": [
+                {
+                    "expr": query,
+                    "eval_time": "1h",
+                    "exp_samples": [{"labels": "{}", "value": one} for one in values],
+                }
+            ],
+        }
+        for series, query, values in cases
+    ]
+    (directory / "rules.yml").write_text(yaml.safe_dump(rules))
+    (directory / "tests.yml").write_text(yaml.safe_dump({"rule_files": ["rules.yml"], "tests": tests}))
+    promtool("test", "rules", str(directory / "tests.yml"))
+
+
+def test_the_alerts_are_those_of_the_file_for_this_fleet_only(tmp_path):
+    rules = render(tmp_path, REQUIRED, MONITORED)["PrometheusRule"]["convoy"]["spec"]
+    rendered = {rule["alert"]: rule["expr"] for rule in rules["groups"][0]["rules"]}
+    assert all(query.count("convoy_") == query.count(OURS) for query in rendered.values())
+    plain = {
+        name: query.replace(f"{{{OURS}}}", "").replace(f"{OURS},", "") for name, query in rendered.items()
+    }
+    assert plain == {name: alert["expr"].strip() for name, alert in alerts().items()}
+    series = {f'convoy_healthy{{{OURS},component="{name}"}}': 1 for name in ("orchestrator", "projector")}
+    series |= {
+        f'convoy_healthy{{{THEIRS},component="detector"}}': 1,
+        f"convoy_gate_wait_seconds{{{THEIRS}}}": 9999,
+    }
+    firing = 'count(ALERTS{alertstate="firing",fleet="fleet/convoy"%s})'
+    evaluate(tmp_path, rules, (series, firing % "", [1]), (series, firing % ',component="detector"', [1]))
+
+
+def test_keda_counts_the_tasks_that_workers_can_take(tmp_path):
+    objects = render(tmp_path, REQUIRED, MONITORED, {"workers": {"codex": SCALED}})
+    query = objects["ScaledObject"]["convoy-codex"]["spec"]["triggers"][0]["metadata"]["query"]
+    idle = {
+        f'convoy_jobs{{{OURS},status="running"}}': 2,
+        f'convoy_open_tasks{{{OURS},role="codex",status="waiting"}}': 50,
+        f'convoy_open_tasks{{{OURS},role="codex",status="asking"}}': 50,
+        f'convoy_open_tasks{{{OURS},role="isort",status="dispatched"}}': 50,
+        f'convoy_open_tasks{{{THEIRS},role="codex",status="dispatched"}}': 50,
+    }
+    busy = {f'convoy_open_tasks{{{OURS},role="codex",status="dispatched",pod="{pod}"}}': 4 for pod in "ab"}
+    evaluate(tmp_path, {"groups": []}, (idle | busy, query, [8]), (idle, query, [0]), ({}, query, []))

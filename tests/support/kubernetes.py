@@ -14,8 +14,9 @@ from pathlib import Path
 
 import yaml
 
-from codeconvoy.orchestrator.local.daemons import Daemon, free_ports
+from codeconvoy.orchestrator.local.daemons import Daemon
 from tests.support.fleets import until
+from tests.support.ports import reserve_port
 
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy" / "helm" / "codeconvoy"
@@ -99,6 +100,10 @@ class Cluster:
         """Create a namespace that enforces a level of Pod Security."""
         labels = {"pod-security.kubernetes.io/enforce": level}
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
+        # Until then pods would be refused for another reason.
+        until(
+            lambda: self._answers("-n", name, "get", "serviceaccount/default"), "it has an account", SECONDS
+        )
 
     def create_secret(self, namespace, name, data):
         metadata = {"name": name, "namespace": namespace}
@@ -129,7 +134,7 @@ class Cluster:
 def kubernetes(directory) -> Iterator[Cluster]:
     """Run etcd, the API server, and the controllers that make pods of Deployments."""
     cluster = Cluster(directory)
-    client, peer, port = free_ports(3)
+    client, peer, port = (reserve_port() for _ in range(3))
     etcd, server = f"http://127.0.0.1:{client}", f"https://127.0.0.1:{port}"
     key, tokens, certificates = (
         directory / "accounts.key",

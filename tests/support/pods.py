@@ -18,10 +18,10 @@ from pathlib import Path
 
 import psutil
 
-from codeconvoy.orchestrator.local.daemons import free_ports
 from tests.support.coding_agents import installed_agents
 from tests.support.fleets import LOG_TAIL, Done, until
 from tests.support.kubernetes import ROOT, SECONDS
+from tests.support.ports import reserve_port
 
 _SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib64", "/sys")
 _HOME = "/home/convoy"
@@ -51,7 +51,7 @@ class Pod:
         self._directory = directory / manifest["metadata"]["name"]
         self._directory.mkdir()
         [port] = self._container["ports"]
-        [self.port] = free_ports(1)
+        self.port = reserve_port()
         local = {"0.0.0.0": "127.0.0.1", str(port["containerPort"]): str(self.port)}
         self._ports = {port["name"]: self.port}
 

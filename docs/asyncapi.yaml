@@ -536,6 +536,20 @@ components:
           default: false
       required: []
       additionalProperties: false
+    IssueLink:
+      title: IssueLink
+      description: An issue that a pull request closes once its work has landed.
+      type: object
+      properties:
+        issue:
+          type: integer
+        task:
+          description: 'The `id` of the task that resolves the issue; empty: the whole job must succeed.'
+          type: string
+          default: ''
+      required:
+      - issue
+      additionalProperties: false
     JobSpec:
       title: JobSpec
       description: 'A job: what to do to which files of which repository, by whom, and within which limits.'
@@ -722,6 +736,12 @@ components:
             uses it to find the change that broke them.
           type: string
           default: ''
+        pull_request:
+          description: Push the branch when the job ends, and open or update the workspace's pull request.
+          anyOf:
+          - $ref: '#/components/schemas/PullRequestSpec'
+          - type: 'null'
+          default: null
       required:
       - repository
       additionalProperties: false
@@ -766,6 +786,49 @@ components:
           description: The role that merges if the strategy is `semantic`.
           type: string
           default: merger
+      required: []
+      additionalProperties: false
+    PullRequestSpec:
+      title: PullRequestSpec
+      description: Where a job's branch is pushed, and what its pull request may hold.
+      type: object
+      properties:
+        remote:
+          description: 'The repository that gets the pull request: a remote''s name or, if `repository` is a URL,
+            a URL. Default: the remote that the ref tracks, else `origin`; for a URL, that repository itself.'
+          type: string
+          default: ''
+        fork:
+          description: 'The name of the remote that the branch is pushed to. Default: git''s push remote, else `remote`.'
+          type: string
+          default: ''
+        base:
+          description: 'The branch that the pull request is to be merged into. Default: that of the job''s ref.'
+          type: string
+          default: ''
+        title:
+          description: 'The title of a new pull request. Default: the first line of the first goal.'
+          type: string
+          default: ''
+        closes:
+          type: array
+          items:
+            $ref: '#/components/schemas/IssueLink'
+          default: []
+        allow_ci_changes:
+          description: Push also if the branch changes CI configuration, which may run with the repository's secrets.
+          type: boolean
+          default: false
+        allow_uncommitted:
+          description: Push also if the branch holds the commit that `--include-uncommitted` has made.
+          type: boolean
+          default: false
+        feedback:
+          description: What the job is to fix. Filled in by `convoy pr fix`.
+          type: array
+          items:
+            $ref: '#/components/schemas/SentFeedback'
+          default: []
       required: []
       additionalProperties: false
     RejectCommand:
@@ -856,6 +919,19 @@ components:
           type: string
           default: ''
       required: []
+      additionalProperties: false
+    SentFeedback:
+      title: SentFeedback
+      description: A review comment or a failed CI result that was sent to an agent.
+      type: object
+      properties:
+        key:
+          type: string
+        task_id:
+          type: string
+      required:
+      - key
+      - task_id
       additionalProperties: false
     Strategy:
       title: Strategy

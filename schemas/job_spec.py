@@ -180,6 +180,42 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """If the job takes messages to finished agents: the key under which it is submitted."""
 
 
+class IssueLink(_Spec, frozen=True, kw_only=True):
+    """An issue that a pull request closes once its work has landed."""
+
+    issue: int
+    task: str = ""
+    """The `id` of the task that resolves the issue; empty: the whole job must succeed."""
+
+
+class SentFeedback(_Spec, frozen=True, kw_only=True):
+    """A review comment or a failed CI result that was sent to an agent."""
+
+    key: str
+    task_id: str
+
+
+class PullRequestSpec(_Spec, frozen=True, kw_only=True):
+    """Where a job's branch is pushed, and what its pull request may hold."""
+
+    remote: str = ""
+    """The repository that gets the pull request: a remote's name or, if `repository` is a URL, a URL.
+    Default: the remote that the ref tracks, else `origin`; for a URL, that repository itself."""
+    fork: str = ""
+    """The name of the remote that the branch is pushed to. Default: git's push remote, else `remote`."""
+    base: str = ""
+    """The branch that the pull request is to be merged into. Default: that of the job's ref."""
+    title: str = ""
+    """The title of a new pull request. Default: the first line of the first goal."""
+    closes: tuple[IssueLink, ...] = ()
+    allow_ci_changes: bool = False
+    """Push also if the branch changes CI configuration, which may run with the repository's secrets."""
+    allow_uncommitted: bool = False
+    """Push also if the branch holds the commit that `--include-uncommitted` has made."""
+    feedback: tuple[SentFeedback, ...] = ()
+    """What the job is to fix. Filled in by `convoy pr fix`."""
+
+
 class JobSpec(_Spec, frozen=True, kw_only=True):
     """A job: what to do to which files of which repository, by whom, and within which limits."""
 
@@ -242,6 +278,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     recheck: str = ""
     """A shell command that runs the tests in its arguments, and writes `check_report`. The gate uses it to
     find the change that broke them."""
+    pull_request: PullRequestSpec | None = None
+    """Push the branch when the job ends, and open or update the workspace's pull request."""
 
     @property
     def round_seconds(self) -> int:

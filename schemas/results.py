@@ -2,7 +2,7 @@
 
 import msgspec
 
-from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.votes import HeldProposal
 
 MAX_ANSWER_CHARS = 100_000
@@ -107,6 +107,29 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's workspace has a gate."""
 
 
+class PullRequestLink(_Result, frozen=True, kw_only=True):
+    """What a workspace has pushed, and its pull request."""
+
+    repository: str = ""
+    """The URL of the repository that gets the pull request."""
+    settings: PullRequestSpec = PullRequestSpec()
+    """The remotes that were named last, and the base branch. What was allowed then is not kept."""
+    commit: str = ""
+    """The commit that was pushed last."""
+    number: int = 0
+    """0: there is no pull request yet, or the host is no known forge."""
+    url: str = ""
+    """The page of the pull request. Without a number: the link that the remote printed, if any."""
+    is_draft: bool = False
+    """The state that codeconvoy has asked for last. A person may have changed it since."""
+    jobs: tuple[str, ...] = ()
+    """The jobs that the text describes."""
+    note: str = ""
+    """What the latest job's user should know, such as a part of the text that was not updated."""
+    problem: str = ""
+    """Why the latest job could not push the branch or update the pull request, and how to continue."""
+
+
 class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Published"):
     """The workspace's changes are on its branch."""
 
@@ -129,6 +152,8 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     """The branch that holds those changes, if they fail the check."""
     is_unchecked: bool = False
     """The workspace has a gate, but has never passed its check."""
+    pull_request: PullRequestLink | None = None
+    """None: no job of the workspace has asked for one."""
 
     @property
     def job_commit(self) -> str:

@@ -8,7 +8,7 @@ import msgspec
 
 from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
-from codeconvoy.schemas.job_spec import OnMove, StrategyOverride
+from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
@@ -137,6 +137,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's `prepare` command, if the workspace is chosen by it."""
     gate: GateSettings | None = None
     """The gate that a new workspace gets; None: no gate."""
+    pull_request: PullRequestSpec | None = None
+    """The job's `pull_request`, whose rights are checked now."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):
@@ -179,6 +181,8 @@ class PublishWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="code
     """The job is still running, and has landed changes through the gate."""
     checked: int = UNKNOWN_SNAPSHOT
     """The change whose snapshot has passed the job's check; -1: none."""
+    pull_request: PullRequestSpec | None = None
+    """The job's `pull_request`. An interim publication follows its rules, but does not update it."""
 
 
 class MergeWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeWork"):

@@ -66,7 +66,7 @@ from codeconvoy.schemas.results import (
     Tested,
     Worked,
 )
-from codeconvoy.schemas.tasks import EarlierProposal, EditWork, Task, TestWork
+from codeconvoy.schemas.tasks import AddTestsWork, EarlierProposal, EditWork, Task, TestWork
 from codeconvoy.schemas.votes import PERSON
 
 
@@ -147,6 +147,7 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
         return
     job, has_landed = step.job, answer.kind is AnswerKind.LANDED
     _count_proposal(step, state, fact)
+    state = _count_cost(step, state, fact)
     step.change(change=max(job.change, answer.change))
     if state.waits_for_person and job.status is JobStatus.RUNNING:
         step.change(deadline=step.no_deadline_yet)  # there is time again for what is still to be done
@@ -189,6 +190,18 @@ def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         stale_reads=tally.stale_reads + len(fact.answer.stale),
         rules=tuple(sorted({*tally.rules, *fact.rules})),
     )
+
+
+def _count_cost(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:
+    """Add up what rounds have cost. Only a job with a budget has a ledger, but each pull request needs it."""
+    is_accepted = state.acceptance is not None and state.acceptance.approval is not None
+    is_proposed_again = is_accepted or state.strategy is Strategy.LAST_WRITER_WINS
+    if step.spec.pull_request is None or fact.usage is None or is_proposed_again:
+        return state
+    # A tester's proposal extends the author's, and reports the cost of both.
+    counted = step.tasks[state.author].usd if isinstance(state.task.work, AddTestsWork) else 0.0
+    step.change(usd=step.job.usd + max(0.0, fact.usage.cost_usd - counted))
+    return msgspec.structs.replace(state, usd=fact.usage.cost_usd)
 
 
 def _count_strategy(step: Step, strategy: Strategy, *, is_resolved: bool) -> None:

@@ -101,4 +101,4 @@ def publish_landed(step: Step) -> None:
         return
     task_id = ids.task_id(job.job_id, "interim", GIT_ROLE, "", len(step.tasks))
     step.change(publishing=task_id, is_publish_due=False)
-    step.send_to_service(task_id, PublishWork(is_interim=True))
+    step.send_to_service(task_id, PublishWork(is_interim=True, pull_request=step.spec.pull_request))

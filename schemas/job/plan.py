@@ -78,6 +78,7 @@ def _import(
         chooses_workspace=chooses_workspace,
         prepare=spec.prepare if chooses_workspace else None,
         gate=gate_settings(step),
+        pull_request=None if spec.plan_only else spec.pull_request,
     )
     ordinal = int(step.job.imported is not None)
     step.send_to_service(ids.task_id(step.job.job_id, "import", GIT_ROLE, "", ordinal), work)

@@ -35,7 +35,8 @@ def start_publication(step: Step) -> bool:
     checks, publications = len(_tasks(step, "check")), len(_tasks(step, "publish"))
     if step.job.imported is None or step.spec.plan_only or publications >= max(1, checks):
         return False
-    step.send_to_service(_task_id(step, "publish", publications), PublishWork(checked=_last_passed(step)))
+    work = PublishWork(checked=_last_passed(step), pull_request=step.spec.pull_request)
+    step.send_to_service(_task_id(step, "publish", publications), work)
     return True
 
 
@@ -46,6 +47,8 @@ def publication_failure(step: Step) -> str:
         return f"not published: {publications[-1].reason}"
     if published is not None and _last_passed(step) != UNKNOWN_SNAPSHOT and not published.checked_commit:
         return f"the work has passed the check, but not with what people have put on {published.branch!a}"
+    if step.spec.pull_request and published and published.pull_request and published.pull_request.problem:
+        return f"the work is on {published.branch}, but {published.pull_request.problem}"
     return ""
 
 

@@ -230,6 +230,8 @@ class TaskState(_State, frozen=True, kw_only=True):
     """The digests of the users' commands that it has taken, by an id of their key."""
     turn: int = NO_TURN
     """Counts a role's tasks without a path, to choose their partitions. No rule of the fold looks at it."""
+    usd: float = 0.0
+    """The cost that its latest proposal reported, if the job has a pull request."""
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:
@@ -381,6 +383,8 @@ class JobState(_State, frozen=True, kw_only=True):
     """If false, no task waits for an answer."""
     turns: Mapping[str, int] | None = None
     """The next turn of each role. None: the job's tasks take no turns."""
+    usd: float = 0.0
+    """The cost that proposals have reported, if the job has a pull request. Failed rounds report none."""
 
     @property
     def ended(self) -> bool:

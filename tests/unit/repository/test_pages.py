@@ -203,6 +203,9 @@ def rows(of: inspect.Type, above: str = "") -> Iterator[tuple[str, str]]:
             yield from rows(inner, f"{name}.")
             continue
         yield name, "" if field.required else msgspec.json.encode(field.default).decode()
+        for part in inner.types if isinstance(inner, inspect.UnionType) else ():
+            if isinstance(part, inspect.StructType):
+                yield from rows(part, f"{name}.")
         if isinstance(inner, inspect.VarTupleType) and isinstance(inner.item_type, inspect.StructType):
             yield from rows(inner.item_type, f"{name}[].")
 

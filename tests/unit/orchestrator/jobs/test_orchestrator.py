@@ -99,5 +99,6 @@ def test_a_fact_writes_no_more_in_a_large_job_than_in_a_small_one() -> None:
         before = world.state
         world.void(world.waiting()[0])
         changes = job_states.dump(before, world.state)
-        sizes.append((len(changes), sum(len(value or b"") for value in changes.values()) // 100))
-    assert sizes[0] == sizes[1]
+        sizes.append((len(changes), sum(len(value or b"") for value in changes.values())))
+    (few_fields, few_bytes), (many_fields, many_bytes) = sizes
+    assert many_fields == few_fields and many_bytes < few_bytes + 20  # larger numbers take more bytes

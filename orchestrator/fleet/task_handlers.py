@@ -40,7 +40,7 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
     """The handler of a service role. Call it in a running event loop."""
     if role == GIT_ROLE:
         access = WorkspaceAccess(parts.workspaces, parts.writer, parts.cache, parts.tracing, parts.identity)
-        return parts.handler(GitTasks(access, parts.jobs))
+        return parts.handler(GitTasks(access, parts.jobs, os.environ))
     if role == MERGE_ROLE:
         return parts.handler(MergeTasks(parts.files, parts.records))
     assert role == RUNNER_ROLE, role

@@ -14,9 +14,10 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.outgoing import UNCOMMITTED_MESSAGE
 from codeconvoy.workers.git.source import Source
 
-MESSAGE = "Uncommitted changes"
+MESSAGE = UNCOMMITTED_MESSAGE
 _OPTION = "--include-uncommitted"
 _SUBMODULE = "160000 "
 

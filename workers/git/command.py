@@ -86,6 +86,7 @@ def git(
     given: bytes = b"",
     further: Mapping[str, str] | None = None,
     config: Mapping[str, str] | None = None,
+    with_errors: bool = False,
 ) -> str:
     """Run `git` on a bare repository of our own (None: on none) and give its standard output.
 
@@ -96,6 +97,7 @@ def git(
         given: what it reads from its standard input.
         further: variables of its environment, besides this process's own.
         config: settings for this command, as for `git -c`.
+        with_errors: append its standard error, which has the lines that a remote has sent.
 
     Raises:
         GitFailed: it ended with another status than 0.
@@ -134,6 +136,7 @@ def git(
         said = complaint.decode("utf-8", "replace")
         raise_if_full(said)
         raise _failure(said)
+    output += complaint if with_errors else b""
     return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
 
 

@@ -22,6 +22,7 @@ from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.command import GitFailed, git, raise_if_full, scratch_repository
 from codeconvoy.workers.git.identity import Identity
 from codeconvoy.workers.git.incoming import Differences
+from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.signing import recommit
 from codeconvoy.workers.git.source import common_directory
 from codeconvoy.workers.git.trees import GIT_MODES, entry_at
@@ -58,6 +59,8 @@ class Rules:
     """Blobs that people have committed, at any path."""
     hidden: Container[str]
     """Directories of files that the log can't name."""
+    defuses: bool = False
+    """Messages must not mention people or refer to issues, because the commits are for a pull request."""
 
     def obstacle(self, path: str, entry: Entry) -> str:
         """Why a file is not written; empty if it is.
@@ -134,7 +137,8 @@ class _Writer:
             f"author {_address_of(change.role)} {seconds} +0000\n"
             f"committer {name} <{address}> {seconds} +0000\n"
         ).encode()
-        yield from _data(_message(self.workspace, change).encode())
+        message = _message(self.workspace, change)
+        yield from _data((defuse(message) if self.rules.defuses else message).encode())
         if number == 1:
             yield f"from {self.parent}\n".encode()
         if landed.merged:

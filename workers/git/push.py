@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import BadInput, CheckedOut, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git
 from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
 
-_PUSH = ("push", "--quiet", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
+PUSH = ("push", "--quiet", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
 _DRY_RUN_SECONDS = 60.0
 _REFUSED = "refs/convoy/refused"
 """Where the mirror keeps commits that the remote has refused."""
@@ -42,7 +42,7 @@ def check_push(source: Source, branch: str) -> None:
     """
     if not isinstance(source.location, Remote):
         return
-    arguments = [*_PUSH, "--dry-run", "--", source.location.url, f"+{source.commit}:refs/heads/{branch}"]
+    arguments = [*PUSH, "--dry-run", "--", source.location.url, f"+{source.commit}:refs/heads/{branch}"]
     try:
         git(Path(source.repo.path), arguments, deadline=_DRY_RUN_SECONDS)
     except GitFailed as failed:
@@ -62,7 +62,7 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
     # The lease is a compare-and-swap on the server; an empty one means that there is no such branch.
     lease = f"--force-with-lease={name}:{current or ''}"
     try:
-        git(mirror, [*_PUSH, lease, "--", url, f"{tip}:{name}"])
+        git(mirror, [*PUSH, lease, "--", url, f"{tip}:{name}"])
     except GitFailed as failed:
         if remote_refs_of(url).get(name) != current:
             return False

@@ -240,7 +240,7 @@ def fetch_commits(source: Source, commits: Sequence[str]) -> None:
     for commit in reversed(commits):  # with each come its ancestors
         if commit not in source.repo:
             with _locked(mirror.with_suffix(".lock")), contextlib.suppress(GitFailed):
-                _write(mirror, "fetch", *_FETCH, "--", source.location.url, f"+{commit}:{_TAKEN}/{commit}")
+                _write(mirror, "fetch", *FETCH, "--", source.location.url, f"+{commit}:{_TAKEN}/{commit}")
 
 
 def remote_refs_of(url: str) -> dict[str, str]:
@@ -355,22 +355,22 @@ def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, st
         commit = _resolve(repo, ref)
         if commit is None and (ref in refs or re.fullmatch(r"[0-9a-f]{40}", ref)):
             try:
-                _write(mirror, "fetch", *_FETCH, "--", url, f"+{ref}:{_ASKED}")
+                _write(mirror, "fetch", *FETCH, "--", url, f"+{ref}:{_ASKED}")
             except GitFailed:
                 return repo, None
             commit = _resolve(repo, _ASKED)
     return repo, commit
 
 
-_FETCH = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules", "--no-auto-gc")
+FETCH = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules", "--no-auto-gc")
 
 
 def _fetch(mirror: Path, url: str, refs: dict[str, str]) -> None:
     try:
-        _write(mirror, "fetch", "--prune", *_FETCH, "--", url, *_MIRROR)
+        _write(mirror, "fetch", "--prune", *FETCH, "--", url, *_MIRROR)
         if head := refs.get("HEAD"):
             # Detached, so that HEAD~2 means the remote's, and so that no branch is "checked out".
-            _write(mirror, "fetch", *_FETCH, "--", url, "+HEAD:refs/convoy/head")
+            _write(mirror, "fetch", *FETCH, "--", url, "+HEAD:refs/convoy/head")
             _write(mirror, "update-ref", "--no-deref", "HEAD", head)
     except GitFailed as failed:
         raise explained(failed) from failed

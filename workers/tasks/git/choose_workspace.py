@@ -5,7 +5,7 @@ therefore open the same next one, and the log decides whose base it gets.
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from itertools import count
 
 import msgspec
@@ -20,6 +20,7 @@ from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, ref_name
 from codeconvoy.workers.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, RefConflict, enter_workspace, open_workspace
+from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git.result_branch import read_branch
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
@@ -28,7 +29,12 @@ _TRIES = 20
 
 
 async def choose_workspace(
-    access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, asked: Base
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    asked: Base,
+    remote: PullRequestRemote | None = None,
 ) -> Entered:
     """Enter the last workspace of the job's ref if its work is pending, or else open the next one.
 
@@ -38,6 +44,7 @@ async def choose_workspace(
         work: what the job asks for.
         source: the repository at the job's ref.
         asked: the base of a new workspace.
+        remote: the server side, if the job has a pull request.
 
     Raises:
         BadInput: the branch that the job names can't be used.
@@ -48,12 +55,17 @@ async def choose_workspace(
         known, name = await _workspaces_of_ref(access, task, source, asked)
         last = _last([view for view in known if work.branch in ("", view.base.branch)], task.workspace)
         reason = f"no earlier job has work pending on {work.branch or ref}"
-        if last is not None:
+        if last is not None and remote is not None and (over := await remote.why_over(last)):
+            reason = over
+        elif last is not None:
+            if remote is not None and remote.is_local and branch_tip(source, last.base.branch) is not None:
+                await remote.pull(last)
             continued = await _continue(access, _moved(task, last.name), work, source, asked)
             if isinstance(continued, Entered):
                 return continued
             reason = continued
-        branch = work.branch or await asyncio.to_thread(_unused_branch, source, name)
+        taken = remote.branches if remote else ()
+        branch = work.branch or await asyncio.to_thread(_unused_branch, source, name, taken)
         base = msgspec.structs.replace(asked, branch=branch, follows=last.name if last else "")
         if (await open_workspace(access, name, base, source)).base == base:
             entered = await enter_workspace(access, _moved(task, name), work, source, base)
@@ -110,9 +122,10 @@ def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
     return known[-1] if known else None
 
 
-def _unused_branch(source: Source, workspace: str) -> str:
+def _unused_branch(source: Source, workspace: str, taken: Container[str]) -> str:
     """Name the branch of a new workspace. Another fleet, or one whose log is gone, may have used the name."""
-    return next(name for name in _numbered(f"convoy/{workspace}", ".") if branch_tip(source, name) is None)
+    names = _numbered(f"convoy/{workspace}", ".")
+    return next(name for name in names if name not in taken and branch_tip(source, name) is None)
 
 
 def _numbered(stem: str, separator: str) -> Iterator[str]:

@@ -38,6 +38,8 @@ class Entered(NamedTuple):
     view: WorkspaceView
     start: str
     """What the job starts from, and why, for its user."""
+    commit: str = ""
+    """The commit that it starts from, if that is not the one that its ref names."""
 
 
 async def enter_workspace(

@@ -4,15 +4,19 @@ It opens workspaces, takes in the commits of people, undoes jobs and publishes. 
 again finds what it has done before, and does the rest.
 """
 
+from collections.abc import Mapping
+
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.projection.protocol import Jobs
 from codeconvoy.workers.tasks.git.import_files import import_files
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
+from codeconvoy.workers.tasks.git.publish_pull_request import publish_pull_request
 from codeconvoy.workers.tasks.git.revert import revert
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -21,8 +25,11 @@ from codeconvoy.workers.tasks.task_handler import Executor
 class GitTasks(Executor):
     """The `Executor` of the role `git`."""
 
-    def __init__(self, access: WorkspaceAccess, jobs: Jobs | None = None) -> None:
-        self._access, self._jobs = access, jobs
+    def __init__(
+        self, access: WorkspaceAccess, jobs: Jobs | None = None, environment: Mapping[str, str] | None = None
+    ) -> None:
+        """`environment` names forges and holds their tokens."""
+        self._access, self._jobs, self._environment = access, jobs, environment or {}
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
@@ -56,9 +63,11 @@ class GitTasks(Executor):
     async def _execute(self, task: Task) -> ProposalPayload:
         match task.work:
             case ImportWork():
-                return await import_files(self._access, task, task.work)
+                return await import_files(self._access, task, task.work, self._environment)
             case RevertWork():
                 return await revert(self._access, task, task.work)
+            case PublishWork(is_interim=False, pull_request=PullRequestSpec() as wanted) if self._jobs:
+                return await publish_pull_request(self._access, self._jobs, task, wanted, self._environment)
             case PublishWork():
                 return await publish_changes(self._access, task)
         raise AgentError(f"role git can't do {type(task.work).__name__}")

@@ -30,11 +30,15 @@ from codeconvoy.workers.git.source import Source, open_source, ref_name
 from codeconvoy.workers.git.trees import files_of, is_utf8
 from codeconvoy.workers.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
+from codeconvoy.workers.tasks.git.enter_for_pull_request import enter_for_pull_request
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace
+from codeconvoy.workers.tasks.git.pull_request_remote import open_remote
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files_after
 
 
-async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) -> Proposed:
+async def import_files(
+    access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str] | None = None
+) -> Proposed:
     """Make the job's workspace ready, and carry the job's files to the log.
 
     The round is answered in the task's workspace, also if another one is chosen: a void would go there, too,
@@ -47,7 +51,7 @@ async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) ->
     """
     source = await asyncio.to_thread(open_source, work.repository, work.ref, access.cache)
     ref = await asyncio.to_thread(ref_name, source, work.ref)
-    view, start = await _enter(access, task, work, source, ref)
+    view, start, commit = await _enter(access, task, work, source, ref, environment or {})
     await asyncio.to_thread(protect, source, view.base.commit, access.cache)
     selection, seen = await _select(access, view, work, source)
     parts = list(_parts(selection.files, seen))
@@ -60,7 +64,7 @@ async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) ->
         await access.record(access.writer.of_round(view.name, task.job_id, task_id, 1, carried))
     choice = WorkspaceChoice(workspace=view.name, ref=ref, change=view.changes)
     result = Imported(
-        commit=source.commit,
+        commit=commit or source.commit,
         files=tuple(file.path for file in selection.files),
         absent=selection.absent,
         skipped=tuple(SkippedFile(path=skip.path, reason=skip.reason) for skip in selection.skipped),
@@ -71,7 +75,14 @@ async def import_files(access: WorkspaceAccess, task: Task, work: ImportWork) ->
     return Proposed(snapshot=0 if is_elsewhere else view.changes, carried=last, result=result, role=GIT_ROLE)
 
 
-async def _enter(access: WorkspaceAccess, task: Task, work: ImportWork, source: Source, ref: str) -> Entered:
+async def _enter(
+    access: WorkspaceAccess,
+    task: Task,
+    work: ImportWork,
+    source: Source,
+    ref: str,
+    environment: Mapping[str, str],
+) -> Entered:
     """Check that the job's work could be published, and enter its workspace."""
     if task.task_id == ids.task_id(task.job_id, "import", GIT_ROLE, "", 1):  # only adds the files of a plan
         view = await access.view(task.workspace)
@@ -91,6 +102,9 @@ async def _enter(access: WorkspaceAccess, task: Task, work: ImportWork, source: 
     )
     await asyncio.to_thread(check_push, source, check_branch(asked.branch))
     await asyncio.to_thread(lambda: check_signing(read_identity(access.identity, source)))
+    if work.pull_request is not None:
+        async with open_remote(access, source, ref, work.pull_request, environment) as remote:
+            return await enter_for_pull_request(remote, task, work, asked)
     enter = choose_workspace if work.chooses_workspace else enter_workspace
     return await enter(access, task, work, source, asked)
 

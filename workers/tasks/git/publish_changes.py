@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext, suppress
+from dataclasses import dataclass
 
 import msgspec
 
@@ -14,9 +15,10 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Published
 from codeconvoy.schemas.tasks import PublishWork, Task
 from codeconvoy.workers.git.incoming import Lineage, contains
+from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
-from codeconvoy.workers.git.source import Source, ref_tip
+from codeconvoy.workers.git.source import Remote, Source, ref_tip
 from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git.checked_changes import awaits_check, commit_of, last_publishable
@@ -54,7 +56,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
         published = await _publish(access, task, view, source, tip, ref)
         if published is not None:
             if published.withheld and view.gate.red is not None and not work.is_interim:
-                red_branch = await _publish_red(access, view, source, published)
+                red_branch = await _publish_red(access, view, work, source, published)
                 published = msgspec.structs.replace(published, red_branch=red_branch)
             return Proposed(snapshot=view.changes, result=published, role=GIT_ROLE, summary=left_out)
     raise Unavailable("git", f"branch {view.base.branch!a} keeps moving", "Publish again")
@@ -90,8 +92,12 @@ async def _take_in_ref(
 
 
 def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
-    """Whether the ref may be taken in now. It lands unchecked, which spoils a running step of the gate."""
-    return not work.is_interim and not view.gate.queue
+    """Whether the ref may be taken in now.
+
+    It lands unchecked, which spoils a running step of the gate. With a pull request, it would push what the
+    user has committed in the meantime.
+    """
+    return not work.is_interim and not view.gate.queue and work.pull_request is None
 
 
 async def _publish(
@@ -110,7 +116,8 @@ async def _publish(
         with suppress(CheckedOut) if work.is_interim else nullcontext():
             changes = lineage.after(number)[: until - number]
             merged = ref if until == view.changes else None  # its edits may be in any change
-            moved = await _advance(access, source, lineage, view.base.branch, tip, commit, changes, merged)
+            writer = _BranchWriter(access, view, work, source, lineage)
+            moved = await writer.advance(view.base.branch, tip, commit, changes, merged)
             if moved is None:
                 return None
             commit, number = moved, until
@@ -129,6 +136,7 @@ async def _publish(
         needs_check=is_check_outdated or awaits_check(view, lineage, number, task.after),
         withheld=view.changes - number,
         is_unchecked=view.base.gate is not None and gate.green is None,
+        pull_request=view.published.pull_request if view.published else None,
     )
 
 
@@ -137,27 +145,37 @@ def _work_of(task: Task) -> PublishWork:
     return task.work
 
 
-async def _advance(
-    access: WorkspaceAccess,
-    source: Source,
-    lineage: Lineage,
-    branch: str,
-    tip: str | None,
-    start: str,
-    changes: Sequence[Change],
-    ref: str | None = None,
-) -> str | None:
-    """Write changes on top of `start`, and move a branch there. None if it is no longer at `tip`."""
-    changes = list(_unwritten(source, start, changes))
-    is_deleted = tip is None and start != lineage.base
-    if not changes and not is_deleted:
-        return tip if tip is not None and contains(source.repo, tip, start) else start
-    check_not_checked_out(source, branch)
-    paths = {path for change in changes for path, _, _ in change.files}
-    sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
-    with access.tracing.span("convoy.publish", sizes):
-        commit = await write_changes(access, source, lineage, start, changes, tip, ref)
-        return commit if await asyncio.to_thread(move_branch, source, branch, tip, commit) else None
+@dataclass(frozen=True, slots=True)
+class _BranchWriter:
+    """Writes the commits of one publication."""
+
+    access: WorkspaceAccess
+    view: WorkspaceView
+    work: PublishWork
+    source: Source
+    lineage: Lineage
+
+    async def advance(
+        self, branch: str, tip: str | None, start: str, changes: Sequence[Change], ref: str | None = None
+    ) -> str | None:
+        """Write changes on top of `start`, and move a branch there. None if it is no longer at `tip`."""
+        access, source, view, wanted = self.access, self.source, self.view, self.work.pull_request
+        changes = list(_unwritten(source, start, changes))
+        is_deleted = tip is None and start != self.lineage.base
+        if not changes and not is_deleted:
+            return tip if tip is not None and contains(source.repo, tip, start) else start
+        check_not_checked_out(source, branch)
+        paths = {path for change in changes for path, _, _ in change.files}
+        sizes = {"convoy.publish.files": len(paths), "convoy.publish.commits": len(changes)}
+        defuses = wanted is not None or bool(view.published and view.published.pull_request)
+        with access.tracing.span("convoy.publish", sizes):
+            commit = await write_changes(
+                access, source, self.lineage, start, changes, tip, ref, defuses=defuses
+            )
+            if wanted is not None and isinstance(source.location, Remote):  # moving the branch pushes it
+                base = ref_tip(source, view.base.ref) or view.base.commit
+                await asyncio.to_thread(check_outgoing, source.repo, commit, base, tip, wanted)
+            return commit if await asyncio.to_thread(move_branch, source, branch, tip, commit) else None
 
 
 async def _find_commit(
@@ -169,7 +187,9 @@ async def _find_commit(
     return await asyncio.to_thread(commit_of, source.repo, lineage, tip, number)
 
 
-async def _publish_red(access: WorkspaceAccess, view: WorkspaceView, source: Source, green: Published) -> str:
+async def _publish_red(
+    access: WorkspaceAccess, view: WorkspaceView, work: PublishWork, source: Source, green: Published
+) -> str:
     """Put a red head on a branch of its own, and return its name; empty if that can't be done.
 
     A failure does not fail the task: the result branch is written, and the changes stay in the workspace.
@@ -182,7 +202,8 @@ async def _publish_red(access: WorkspaceAccess, view: WorkspaceView, source: Sou
             raise BadInput("branch", "it has commits of people", "Merge or delete it")
         if not contains(source.repo, start, green.commit):
             start, number = green.commit, green.change
-        moved = await _advance(access, source, lineage, branch, tip, start, lineage.after(number))
+        writer = _BranchWriter(access, view, work, source, lineage)
+        moved = await writer.advance(branch, tip, start, lineage.after(number))
     except (BadInput, Unavailable) as error:
         logger.warning("branch %a was not written: %s", branch, error)
         return ""

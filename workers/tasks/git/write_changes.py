@@ -29,15 +29,16 @@ async def write_changes(
     changes: Sequence[Change],
     tip: str | None,
     ref: str | None,
+    *,
+    defuses: bool = False,
 ) -> str:
     """Write a commit for each change. The last one contains the branch's present tip."""
     repo, paths = source.repo, {path for change in changes for path, _, _ in change.files}
     with await access.attributes(source, lineage.workspace, paths) as attributes:
         is_filtered = any(map(attributes.filter_of, paths))
         committed = await _committed_blobs(access, source, lineage) if is_filtered else ()
-        rules = Rules(
-            attributes, committed, {path for path in paths if hides_files(repo, lineage.base, path)}
-        )
+        hidden = {path for path in paths if hides_files(repo, lineage.base, path)}
+        rules = Rules(attributes, committed, hidden, defuses)
         rules.check(changes)
         commit = start
         for at in range(0, len(changes), _BATCH):

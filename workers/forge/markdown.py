@@ -1,0 +1,64 @@
+"""Puts agents' text into a pull request as text, and keeps people's edits to what codeconvoy wrote."""
+
+import re
+from collections.abc import Mapping
+
+from codeconvoy.schemas.ids import sha256
+from codeconvoy.workers.git.references import defuse
+from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.redact import BY_SHAPE
+
+_MARKUP = re.compile(r"[\\`*_\[\]<>&|~$]")
+_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
+
+
+def inline(text: str, limit: int) -> str:
+    """Return a text as one line of Markdown without markup, mentions, references or secrets."""
+    return _MARKUP.sub(r"\\\g<0>", defuse(one_line(BY_SHAPE(text), limit)))
+
+
+def block(text: str, limit: int) -> str:
+    """Return a text as a code block that it can't end, without mentions, references, markers or secrets."""
+    text = _CONTROL.sub("", BY_SHAPE(text)).strip("\n")
+    text = defuse(text[:limit] + "…" * (len(text) > limit)).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
+    fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
+    return f"{fence}text\n{text}\n{fence}"
+
+
+def marker(*words: str) -> str:
+    """Return a comment that a forge does not show."""
+    return f"<!-- convoy:{' '.join(words)} -->"
+
+
+def new_body(sections: Mapping[str, str]) -> str:
+    """Join named sections. Each is marked with a hash of its text, by which a later edit is recognised."""
+    return "\n\n".join(_marked(name, text) for name, text in sections.items())
+
+
+def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]]:
+    """Replace the sections that nobody has edited. Return the text, and the outdated sections that stay."""
+    kept = []
+    for name, text in sections.items():
+        pattern = rf"<!-- convoy:begin {name} (\w+) -->(.*?)<!-- convoy:end {name} -->"
+        found = re.search(pattern, body, re.DOTALL)
+        if found is not None and found[1] == _digest(text):
+            continue
+        if found is not None and found[1] == _digest(found[2]):
+            body = body[: found.start()] + _marked(name, text) + body[found.end() :]
+        elif text:
+            kept.append(name)
+    return body, kept
+
+
+def has_sections(body: str) -> bool:
+    """Return whether codeconvoy has written a part of a text."""
+    return "<!-- convoy:begin " in body
+
+
+def _marked(name: str, text: str) -> str:
+    return "\n\n".join(filter(None, (marker("begin", name, _digest(text)), text, marker("end", name))))
+
+
+def _digest(text: str) -> str:
+    # A browser changes the line ends of the whole text when a person edits any part of it.
+    return sha256(" ".join(text.split()).encode())[:12]

@@ -1,0 +1,171 @@
+"""What codeconvoy needs of a forge. There is no way to merge."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple, Protocol
+
+
+class RepositoryName(NamedTuple):
+    """A repository on a forge."""
+
+    owner: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.owner}/{self.name}"
+
+
+class PullRequestState(StrEnum):
+    """Whether a pull request can still take commits."""
+
+    OPEN = "open"
+    MERGED = "merged"
+    CLOSED = "closed"
+
+
+@dataclass(frozen=True, slots=True)
+class PullRequest:
+    """A pull request, as its forge has it now."""
+
+    number: int
+    url: str
+    state: PullRequestState
+    title: str
+    body: str
+    is_draft: bool
+    author: str
+    commit: str
+    """The tip of its branch."""
+    node_id: str = ""
+    """Its id in GitHub's GraphQL API."""
+
+
+@dataclass(frozen=True, slots=True)
+class ForgeIssue:
+    """An issue, without its comments."""
+
+    number: int
+    url: str
+    title: str
+    body: str
+    author: str
+    is_open: bool
+    is_pull_request: bool
+
+
+class CommentKind(StrEnum):
+    """Where on a pull request a comment is."""
+
+    LINE = "line"
+    """On a line or a file of the diff."""
+    REVIEW = "review"
+    """The summary of a review that does not approve."""
+    CONVERSATION = "conversation"
+
+
+@dataclass(frozen=True, slots=True)
+class CodeLocation:
+    """A line of a file, as a commit has it."""
+
+    commit: str
+    path: str
+    line: int = 0
+    """0: the whole file, or a line that was removed."""
+
+
+@dataclass(frozen=True, slots=True)
+class ForgeComment:
+    """A submitted comment on a pull request."""
+
+    kind: CommentKind
+    id: int
+    author: str
+    body: str
+    url: str
+    location: CodeLocation | None = None
+    """The line as its author saw it, which stays valid if the comment is outdated."""
+    hunk: str = ""
+    """The part of the diff that ends with that line."""
+    thread: int = 0
+    """Where a reply goes: on GitHub the id of the thread's first comment, on Gitea its signed line."""
+    is_settled: bool = False
+    """Its thread is resolved, or its review is dismissed or approves."""
+
+
+@dataclass(frozen=True, slots=True)
+class FailedCheck:
+    """A CI result that is red."""
+
+    name: str
+    commit: str
+    url: str
+    summary: str
+    run: int = 0
+    """The id of GitHub's check run; 0: it is a commit status."""
+    has_log: bool = False
+
+
+class Forge(Protocol):
+    """One repository on a forge. Each call may raise `BadInput` if it is refused, or `Unavailable`."""
+
+    url: str
+    """The repository's page."""
+
+    async def check_access(self, base: str) -> None:
+        """Check that the token may write pull requests into a branch."""
+        ...
+
+    async def check_head(self, head: RepositoryName) -> None:
+        """Check that a repository can hold the branch of a pull request."""
+        ...
+
+    async def own_login(self) -> str:
+        """Return the login of the token's user; empty for the token of an app."""
+        ...
+
+    async def can_write(self, login: str) -> bool | None:
+        """Return whether a user has write access; None if the token may not find that out."""
+        ...
+
+    async def issue(self, number: int) -> ForgeIssue:
+        """Read an issue."""
+        ...
+
+    async def pull_request(self, number: int) -> PullRequest:
+        """Read a pull request."""
+        ...
+
+    async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
+        """List the open pull requests of a branch, and those that were closed recently."""
+        ...
+
+    async def create(
+        self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
+    ) -> PullRequest:
+        """Open a pull request. It is no draft if the repository can't have drafts."""
+        ...
+
+    async def set_body(self, pull: PullRequest, body: str) -> None:
+        """Replace the text of a pull request."""
+        ...
+
+    async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
+        """Make a pull request a draft, or ready for review."""
+        ...
+
+    async def comments(self, pull: PullRequest) -> Sequence[ForgeComment]:
+        """List all comments."""
+        ...
+
+    async def failed_checks(self, commit: str) -> Sequence[FailedCheck]:
+        """List the CI results of a commit whose latest run has failed."""
+        ...
+
+    async def output_of(self, check: FailedCheck) -> str:
+        """Return what the forge has of a check's output, such as annotations and the end of its log."""
+        ...
+
+    async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
+        """Write a comment: in the thread of a comment on a line, else in the conversation."""
+        ...

@@ -1,0 +1,73 @@
+"""Decides whether a branch may be pushed for a pull request."""
+
+import pygit2
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.workers.git.incoming import walk
+from codeconvoy.workers.git.references import has_references
+from codeconvoy.workers.git.trailers import of_commit, text_of
+from codeconvoy.workers.git.trees import changed_files
+
+UNCOMMITTED_MESSAGE = "Uncommitted changes"
+"""The message of the commit that `--include-uncommitted` makes."""
+CI_GLOBS = (
+    *("/.github/workflows", "/.github/actions", "/.gitea/workflows", "/.gitea/actions"),
+    *("/.forgejo/workflows", "/.forgejo/actions", "action.yml", "action.yaml"),
+    *("*.gitlab-ci.yml", "/.gitlab/ci", "/.circleci", "/.buildkite", "/.tekton", "/.teamcity", "/.semaphore"),
+    *("/.woodpecker*", "/.drone.*", "/.cirrus.*", "/.travis.yml", "/appveyor.yml", "/.appveyor.yml"),
+    *("Jenkinsfile*", "azure-pipelines*", "/.azure-pipelines", "/bitbucket-pipelines.yml", "cloudbuild.y*ml"),
+)
+_PATHS_SHOWN = 5
+
+
+def check_outgoing(
+    repo: pygit2.Repository, tip: str, base: str, pushed: str | None, wanted: PullRequestSpec
+) -> None:
+    """Refuse to push what its user has not allowed.
+
+    Args:
+        repo: holds all three commits.
+        tip: the commit to push.
+        base: the tip of the branch that the pull request is to be merged into.
+        pushed: the tip of the remote's branch; None: there is none yet.
+        wanted: the job's settings.
+
+    Raises:
+        BadInput: names the files or the commit, and the option that allows them.
+    """
+    for commit in walk(repo, tip, [base, *filter(None, [pushed])]):
+        short, text = str(commit.id)[:12], text_of(commit)
+        if text.strip() == UNCOMMITTED_MESSAGE and not wanted.allow_uncommitted:
+            reason = f"commit {short} holds files that were uncommitted"
+            raise BadInput("pull_request", reason, "Commit them, or push them with --allow-uncommitted")
+        if of_commit(commit) is not None and has_references(text):  # from a job without a pull request
+            reason = f"an agent's message of commit {short} mentions a person or an issue"
+            raise BadInput("pull_request", reason, "Reword or amend it with git, or use another --workspace")
+    if not wanted.allow_ci_changes and (paths := _changed_ci_files(repo, tip, base, pushed)):
+        reason = f"the branch changes CI configuration: {first_names([*map(ascii, paths)], _PATHS_SHOWN)}"
+        remedy = "Read the changes, then add --allow-ci-changes to `convoy publish` or `convoy run`"
+        raise BadInput("pull_request", reason, remedy)
+
+
+def fork_point(repo: pygit2.Repository, tip: str, base: str) -> str:
+    """Return the commit that a pull request's diff begins at.
+
+    Raises:
+        BadInput: the branch and its base share no history.
+    """
+    found = repo.merge_base(pygit2.Oid(hex=tip), pygit2.Oid(hex=base))
+    if found is None:
+        reason = f"commit {tip[:12]} shares no history with the base branch"
+        raise BadInput("pull_request.base", reason, "Name another branch, or deepen a shallow clone")
+    return str(found)
+
+
+def _changed_ci_files(repo: pygit2.Repository, tip: str, base: str, pushed: str | None) -> list[str]:
+    """List the CI files whose version neither the base branch nor the remote's branch has."""
+    paths = set(changed_files(repo, fork_point(repo, tip, base), tip))
+    if pushed is not None:
+        paths &= set(changed_files(repo, pushed, tip))
+    return sorted(path for path in paths if matches(CI_GLOBS, path))

@@ -1,0 +1,108 @@
+"""Fetches and pushes commits between a repository and a server that need not be its own.
+
+git runs on an empty repository that borrows the objects, so no hook or setting of the user's repository is
+used, and none of its refs is written.
+"""
+
+import re
+import shutil
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
+from codeconvoy.workers.git.push import PUSH, is_outage
+from codeconvoy.workers.git.remotes import without_login
+from codeconvoy.workers.git.source import FETCH, Source, common_directory
+from codeconvoy.workers.redact import Redactor, url_secrets
+
+_TOKEN_VARIABLE = "CONVOY_FORGE_TOKEN"
+_HELPER = f'!f() {{ echo username=x-access-token; echo "password=${_TOKEN_VARIABLE}"; }}; f'
+_ASK_SECONDS = 60.0
+_LINK = re.compile(r"(?m)^remote:.*?(https?://[!-~]{1,2000})")
+
+
+@dataclass(frozen=True, slots=True)
+class GitServer:
+    """A repository on a server, with the token for it."""
+
+    url: str = field(repr=False)
+    origin: str = ""
+    """The scheme, host and port that the token is for; empty: git uses its own credentials."""
+    token: str = field(default="", repr=False)
+
+    def branches(self, source: Source) -> dict[str, str]:
+        """Return the tip of each branch.
+
+        Raises:
+            BadInput: the server refuses.
+            Unavailable: it can't be reached.
+        """
+        listed = self._git(source, "reading", ["ls-remote", "--heads", "--", self.url], _ASK_SECONDS)
+        return {name: oid for oid, name in re.findall(r"(?m)^(\w+)\trefs/heads/(.+)$", listed)}
+
+    def fetch(self, source: Source, branch: str, tip: str) -> None:
+        """Add the commits of a branch to the repository, if it lacks their tip.
+
+        Raises:
+            BadInput, Unavailable: as `branches`, or the branch was rewritten since `tip` was read.
+        """
+        if tip not in source.repo:
+            self._git(source, "reading", ["fetch", *FETCH, "--", self.url, f"refs/heads/{branch}"])
+        if tip not in source.repo:
+            raise Unavailable("git remote", f"{branch!a} was rewritten while it was read", "Try again")
+
+    def check_push(self, source: Source, branch: str) -> None:
+        """Check for write access. Nothing is sent, so the server's hooks and branch rules don't run.
+
+        Raises:
+            BadInput, Unavailable: as `branches`.
+        """
+        arguments = [*PUSH, "--dry-run", "--", self.url, f"+{source.commit}:refs/heads/{branch}"]
+        self._git(source, "pushing to", arguments, _ASK_SECONDS)
+
+    def push(self, source: Source, branch: str, current: str | None, tip: str) -> str:
+        """Move a branch from `current` to `tip`. Return the link that the server prints, if any.
+
+        Raises:
+            BadInput, Unavailable: as `branches`. A branch that has moved meanwhile is refused.
+        """
+        name = f"refs/heads/{branch}"
+        arguments = [*PUSH, f"--force-with-lease={name}:{current or ''}", "--", self.url, f"{tip}:{name}"]
+        link = _LINK.search(self._git(source, "pushing to", arguments))
+        return link[1] if link else ""
+
+    def _git(self, source: Source, doing: str, arguments: Sequence[str], seconds: float = 600.0) -> str:
+        variables = {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo) / "objects")}
+        config: dict[str, str] = {}
+        if self.origin:
+            # The empty helper turns off the user's own, which would store the token in a file.
+            config = {"credential.helper": "", f"credential.{self.origin}.helper": _HELPER}
+            variables[_TOKEN_VARIABLE] = self.token
+        try:
+            with _borrowing(source) as scratch:
+                return git(
+                    scratch, arguments, deadline=seconds, further=variables, config=config, with_errors=True
+                )
+        except GitFailed as failed:
+            redact = Redactor(frozenset(filter(None, (self.token, *url_secrets(self.url)))))
+            if is_outage(failed.output):
+                raise Unavailable(
+                    "git remote", redact(failed.reason), "Check the network and the server"
+                ) from failed
+            whose = "the token" if self.origin else "git's credentials"
+            reason = f"{doing} {without_login(self.url)} is refused:\n{redact(failed.output)}\n"
+            remedy = f"Check the rights of {whose}. Without write access, push to a fork: --pr-fork REMOTE"
+            raise BadInput("pull_request", reason, remedy) from failed
+
+
+@contextmanager
+def _borrowing(source: Source) -> Iterator[Path]:
+    """Yield an empty repository that knows the source's commit, so that a fetch gets only newer ones."""
+    with scratch_repository() as scratch:
+        (scratch / "refs" / "heads" / "known").write_text(f"{source.commit}\n")
+        if (shallow := common_directory(source.repo) / "shallow").exists():
+            shutil.copy(shallow, scratch)
+        yield scratch

@@ -1,0 +1,67 @@
+"""Begins a job that has a pull request. All that could refuse its push is checked before an agent is paid."""
+
+import asyncio
+from dataclasses import replace
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.tasks import ImportWork, Task
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
+from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace
+from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote
+
+
+async def enter_for_pull_request(
+    remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base
+) -> Entered:
+    """Enter the job's workspace, with what was merged into the base and pushed to the pull request.
+
+    Raises:
+        BadInput: a right is missing, the branch may not be pushed, or the named workspace's pull request has
+            ended.
+        Unavailable: a server can't be reached.
+    """
+    await remote.check_rights(asked.branch)
+    if work.chooses_workspace:
+        source = remote.newest_source
+        asked = msgspec.structs.replace(asked, commit=source.commit)
+        view, start, _ = await choose_workspace(remote.access, task, work, source, asked, remote)
+        entered = Entered(view, start + _describe_ref(remote, asked.ref), source.commit)
+    else:
+        entered = await _enter_named(remote, task, work, asked)
+    view = entered.view
+    await remote.pull(view)  # the remote may have a branch of that name with other commits
+    tip = await asyncio.to_thread(branch_tip, remote.source, view.base.branch)
+    for commit in dict.fromkeys(filter(None, (entered.commit, tip))):
+        await remote.check_branch(view, commit)
+    only_pushed = "; the remote is on no known forge, so the branch will only be pushed"
+    start = entered.start + only_pushed * (remote.forge is None)
+    return Entered(await remote.access.view(view.name), start, entered.commit)
+
+
+async def _enter_named(remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base) -> Entered:
+    access, source, start = remote.access, remote.newest_source, ""
+    await access.workspaces.catch_up(task.workspace)
+    if (known := await access.workspaces.view(task.workspace)) is not None and known.changes:
+        if over := await remote.why_over(known):
+            raise BadInput("workspace", over, "A workspace has one pull request: use another workspace")
+        await remote.pull(known)
+        if remote.wanted.feedback:
+            # Reviewers expect only the fix, and the ref may have commits that its user has not pushed.
+            source = replace(source, commit=known.base.commit)
+            start = f"continues {known.base.branch} as it is, to fix the feedback on its pull request"
+    asked = msgspec.structs.replace(asked, commit=source.commit)
+    entered = await enter_workspace(access, task, work, source, asked)
+    return Entered(entered.view, start or entered.start + _describe_ref(remote, asked.ref), source.commit)
+
+
+def _describe_ref(remote: PullRequestRemote, ref: str) -> str:
+    """Describe how the ref of a clone differs from the base branch."""
+    if not remote.is_local or remote.source.commit == remote.base_tip:
+        return ""
+    if remote.newest_source.commit == remote.base_tip:
+        return f"; {ref} is behind the remote's {remote.target.base}, which is used instead"
+    return f"; {ref} has commits that the remote's {remote.target.base} lacks, which will be pushed, too"

@@ -33,6 +33,7 @@ GROUPS: Mapping[str, tuple[str, ...]] = {
     "output": ("output",),
     "undo": ("undo",),
     "publish": ("publish",),
+    "pr": ("pr",),
     "conflicts": ("conflicts",),
     "decide": ("approve", "reject"),
     "why": ("why",),

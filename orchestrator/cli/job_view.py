@@ -22,12 +22,14 @@ from codeconvoy.orchestrator.jobs.arbitration import open_decisions
 from codeconvoy.orchestrator.jobs.job_results import (
     answer_of,
     awaited_by,
+    describe_link,
     files_approved,
     files_changed,
     label_of,
     left_in_queue,
     open_conflicts,
     open_questions,
+    pull_request_of,
     subject_of,
     tests_of,
     trouble_of,
@@ -153,6 +155,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "base_commit": published.base_commit if published else "",
         "commits": published.commits if published else 0,
         "red_branch": job.published.red_branch if job.published else "",
+        "pull_request": pull_request_of(job),
         "left_in_queue": [state.task.task_id for state in left_in_queue(job)],
         "facts": job.facts,
     }
@@ -440,11 +443,17 @@ def summary(
         yield "spent", f"{line}, in {counted(job.ledger.calls, 'call')}"
     for reason, nano_usd in job.ledger.assumed.items():
         yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
+    yield from _whereabouts(job, directory)
+
+
+def _whereabouts(job: JobState, directory: str) -> Iterator[tuple[str, str]]:
     if job.published is not None and job.published.commits and job.spec is not None:
         yield "branch", f"{job.published.branch}, {counted(job.published.commits, 'commit')}"
         base, branch = job.published.base_commit[:12], job.published.branch
         for i, command in enumerate(_git_commands(job.spec.repository, base, branch, directory)):
             yield "" if i else "look", command
+    if (link := pull_request_of(job)) is not None and (described := describe_link(link)):
+        yield "pr", plain(described)
 
 
 def _git_commands(repository: str, base: str, branch: str, directory: str) -> Iterator[str]:

@@ -32,6 +32,17 @@ from codeconvoy.orchestrator.cli.common import (
 from codeconvoy.orchestrator.cli.interrupts import attend, interruptible
 from codeconvoy.orchestrator.cli.job_view import Look
 from codeconvoy.orchestrator.cli.own_fleet import check_standing, running_fleet
+from codeconvoy.orchestrator.cli.pr_options import (
+    AllowCiOption,
+    AllowUncommittedOption,
+    IssueOption,
+    PrBaseOption,
+    PrForkOption,
+    PrOption,
+    PrRemoteOption,
+    PullRequestOptions,
+    TrustOption,
+)
 from codeconvoy.orchestrator.cli.run_options import RunOptions, spec_of_arguments, spec_of_file
 from codeconvoy.orchestrator.cli.starting_point import (
     AgentOption,
@@ -88,7 +99,9 @@ JobId = Annotated[
 
 
 def run(
-    what: Annotated[list[str], typer.Argument(metavar="JOB.yaml | GOAL…", help="A job file, or goals.")],
+    what: Annotated[
+        list[str] | None, typer.Argument(metavar="JOB.yaml | GOAL…", help="A job file, or goals.")
+    ] = None,
     *,
     agent: AgentOption = None,
     plan: Annotated[bool, typer.Option("--plan", help="The first agent splits the goal into tasks.")] = False,
@@ -119,6 +132,14 @@ def run(
             show_default=False,
         ),
     ] = None,
+    issue: IssueOption = None,
+    trust: TrustOption = None,
+    pr: PrOption = False,
+    pr_base: PrBaseOption = "",
+    pr_remote: PrRemoteOption = "",
+    pr_fork: PrForkOption = "",
+    allow_ci_changes: AllowCiOption = False,
+    allow_uncommitted: AllowUncommittedOption = False,
 ) -> None:
     """Run a job, and watch it to its end.
 
@@ -134,6 +155,7 @@ def run(
     ```sh
     convoy run job.yaml
     convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
+    convoy run --agent claude-code --issue 12 --issue 15 --pr
     ```
     """
     options = RunOptions(
@@ -154,8 +176,11 @@ def run(
         no_preflight=no_preflight,
         no_gate=no_gate,
         wait_for_answers=wait_for_answers,
+        issues=tuple(issue or ()),
+        trust=tuple(trust or ()),
+        pull_request=PullRequestOptions(pr, pr_base, pr_remote, pr_fork, allow_ci_changes, allow_uncommitted),
     )
-    spec = spec_of_arguments(what, options, load_settings().cache)
+    spec = spec_of_arguments(what or (), options, load_settings().cache)
     run_spec(spec, output)
 
 

@@ -12,13 +12,33 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
+from codeconvoy.orchestrator.cli.pr_options import (
+    AllowCiOption,
+    AllowUncommittedOption,
+    PrBaseOption,
+    PrForkOption,
+    PrOption,
+    PrRemoteOption,
+    PullRequestOptions,
+)
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.undo import NOT_PUBLISHED, publish
 from codeconvoy.schemas.errors import BadInput
 
 
-def publish_job(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
+def publish_job(
+    job: JobId = None,
+    output: OutputOption = Output.TEXT,
+    pr: PrOption = False,
+    pr_base: PrBaseOption = "",
+    pr_remote: PrRemoteOption = "",
+    pr_fork: PrForkOption = "",
+    allow_ci_changes: AllowCiOption = False,
+    allow_uncommitted: AllowUncommittedOption = False,
+) -> None:
     """Publish a job's work again, after a refused push or a deleted branch.
+
+    If the job has a pull request, or with `--pr`, that is opened or updated, too.
 
     The exit code is 0 if the branch is up to date, else 1.
 
@@ -33,7 +53,8 @@ def publish_job(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
             raise BadInput("job", f"{found.job_id} is {found.status}", "It is published when it ends")
         if found.imported is None or not found.change:
             raise BadInput("job", f"{found.job_id} has changed nothing", "`convoy jobs` lists the others")
-        return await publish(fleet, found.spec.workspace, found.change)
+        options = PullRequestOptions(pr, pr_base, pr_remote, pr_fork, allow_ci_changes, allow_uncommitted)
+        return await publish(fleet, found.spec.workspace, found.change, options.over(found.spec.pull_request))
 
     published = with_fleet(work, writes=True)
     if output is Output.JSON:

@@ -2,18 +2,19 @@
 
 import os
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
 
 from codeconvoy.orchestrator.cli.common import print_note
+from codeconvoy.orchestrator.cli.pr_options import PullRequestOptions, for_ref
 from codeconvoy.orchestrator.cli.starting_point import project_defaults, starting_point
 from codeconvoy.orchestrator.jobs.job_file import load
 from codeconvoy.orchestrator.project.goals import choose_ref, job_of_goals
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import AcceptSpec, JobSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, JobSpec
 from codeconvoy.schemas.paths import check_workspace
 
 _PATH = re.compile(r"\S*\.(?:ya?ml|json)|[\w~./-]*[./][\w-]+", re.ASCII)
@@ -40,6 +41,9 @@ class RunOptions:
     arbiter: str | None = None
     no_gate: bool = False
     wait_for_answers: bool | None = None
+    issues: tuple[int, ...] = ()
+    trust: tuple[str, ...] = ()
+    pull_request: PullRequestOptions = field(default_factory=PullRequestOptions)
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -48,6 +52,8 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     Raises:
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
+    if not (arguments or options.issues):
+        raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     if options.agent or not any(map(_is_meant_as_file, arguments)):
         spec = _spec_of_goals(arguments, options, cache)
     elif len(arguments) == 1 and os.path.exists(arguments[0]):
@@ -86,12 +92,19 @@ def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
     if options.check_report or options.recheck:
         remedy = "Set check_report and recheck in the job file"
         raise BadInput("JOB.yaml", "--check-report and --recheck need --agent", remedy)
+    if options.issues:
+        raise BadInput("--issue", f"{str(path)!r} has its own tasks", "Leave out the job file")
     spec = load(path)
     include = options.include_uncommitted
     ref = choose_ref(
         spec.repository, spec.ref, cache, print_note, include_uncommitted=include, job_file=path.resolve()
     )
-    return msgspec.structs.replace(spec, ref=ref, parallel=options.parallel or spec.parallel)
+    pull_request = for_ref(
+        options.pull_request.over(spec.pull_request), spec.repository, spec.ref, ref, cache
+    )
+    return msgspec.structs.replace(
+        spec, ref=ref, parallel=options.parallel or spec.parallel, pull_request=pull_request
+    )
 
 
 def check_goals(goals: Sequence[str]) -> None:
@@ -113,6 +126,8 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     if not (options.agent or defaults.agents):
         if options.plan:
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
+        if options.issues:
+            raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
     check_goals(goals)
     if options.workspace:
@@ -127,7 +142,33 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
         budget=options.budget,
         parallel=options.parallel,
     )
-    return job_of_goals(start, chosen, goals, workspace=options.workspace, plan=options.plan)
+    pull_request = for_ref(options.pull_request.over(None), start.repository, "HEAD", start.ref, cache)
+    issues: Mapping[int, str] = {}
+    if options.issues:
+        from codeconvoy.orchestrator.cli.issues import goals_of_issues  # slow to import
+
+        issues = goals_of_issues(
+            start.repository, options.issues, options.pull_request.remote, options.trust, cache
+        )
+    goals = (*goals, *issues.values())
+    spec = job_of_goals(start, chosen, goals, workspace=options.workspace, plan=options.plan)
+    return _with_issues(msgspec.structs.replace(spec, pull_request=pull_request), tuple(issues))
+
+
+def _with_issues(spec: JobSpec, issues: Sequence[int]) -> JobSpec:
+    """Link a job's last tasks to these issues. If the tasks are still to be planned, link the whole job."""
+    names = [f"issue-{number}" if spec.tasks else "" for number in issues]
+    first = max(0, len(spec.tasks) - len(issues))
+    named = (
+        msgspec.structs.replace(task, id=name) for task, name in zip(spec.tasks[first:], names, strict=False)
+    )
+    spec = msgspec.structs.replace(spec, tasks=(*spec.tasks[:first], *named))
+    if spec.pull_request is None:
+        return spec
+    closes = tuple(IssueLink(issue=number, task=name) for number, name in zip(issues, names, strict=True))
+    return msgspec.structs.replace(
+        spec, pull_request=msgspec.structs.replace(spec.pull_request, closes=closes)
+    )
 
 
 def _is_meant_as_file(argument: str) -> bool:

@@ -10,7 +10,9 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.git.trees import files_of
 
 
-async def change_on_branch(fleet: Fleet, workspace: str, path: str, repository: Path, branch: str) -> int:
+async def change_on_branch(
+    fleet: Fleet, workspace: str, path: str, repository: Path | str, branch: str
+) -> int:
     """Return the last change that left a file with the lines that it has on a branch.
 
     Contents are compared, because migrated and squashed commits do not name their changes.

@@ -10,7 +10,7 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
-from codeconvoy.schemas.results import Tested, Worked
+from codeconvoy.schemas.results import PullRequestLink, Tested, Worked
 from codeconvoy.schemas.tasks import (
     AddTestsWork,
     CheckWork,
@@ -171,6 +171,19 @@ def files_approved(job: JobState) -> tuple[int, int]:
     changed = set().union(*files_changed(job).values())
     units = [unit for unit in job.units.values() if not unit.is_test and unit.path in changed]
     return sum(unit.reviewed >= 0 for unit in units), len(units)
+
+
+def pull_request_of(job: JobState) -> PullRequestLink | None:
+    """Return what a job has done about its pull request; None if it has none, or has not got that far."""
+    if job.spec is None or job.spec.pull_request is None or job.published is None or not job.ended:
+        return None
+    return job.published.pull_request
+
+
+def describe_link(link: PullRequestLink) -> str:
+    """Return the address of a pull request, with what its user should know."""
+    notes = "; ".join(filter(None, ("draft" * (link.is_draft and not link.problem), link.note)))
+    return f"{link.url} ({notes})" if link.url and notes else link.url or notes
 
 
 def tests_of(job: JobState) -> KeptTests:

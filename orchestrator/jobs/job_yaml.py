@@ -63,6 +63,8 @@ def as_spec(raw: object) -> JobSpec:
     checked, deprecated = current_fields(_checked(raw, ""))
     for name in deprecated:
         warn_deprecated(name)
+    if isinstance(wanted := checked.get("pull_request"), bool):
+        checked = {**checked, "pull_request": {} if wanted else None}
     try:
         return msgspec.convert(checked, JobSpec)
     except msgspec.ValidationError as error:
@@ -233,4 +235,6 @@ def _type_at(field: str) -> inspect.Type:
         else:
             assert isinstance(found, inspect.StructType)
             found = next(known.type for known in found.fields if known.name == name)
+        if isinstance(found, inspect.UnionType):
+            found = next(one for one in found.types if not isinstance(one, inspect.NoneType))
     return found

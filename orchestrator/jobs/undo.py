@@ -6,6 +6,7 @@ from difflib import get_close_matches
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.jobs.job_results import describe_link
 from codeconvoy.orchestrator.jobs.own_rounds import has_gate, send_task, wait_for_answer
 from codeconvoy.orchestrator.jobs.submit import user_name
 from codeconvoy.schemas import ids
@@ -15,7 +16,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_spec import TASK_SECONDS
+from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
 from codeconvoy.schemas.paths import normalise
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
@@ -67,7 +68,8 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
     made = await _proposed(log, workspace, task_id, begin)
     if not made.edits and isinstance(made.result, Worked) and made.result.stayed:
         raise BadInput("job", made.summary, "Undo the later jobs first, or edit the files")
-    return Undone(answer.change, made.summary, await publish(fleet, workspace, answer.change))
+    published = await publish(fleet, workspace, answer.change, job.spec.pull_request)
+    return Undone(answer.change, made.summary, published)
 
 
 async def _check_changed(fleet: Fleet, workspace: str, job: JobState, paths: tuple[str, ...]) -> None:
@@ -96,15 +98,19 @@ async def _proposed(log: LogReader, workspace: str, task_id: str, start: int) ->
     raise Unavailable("log", f"the proposal of task {task_id} is gone", "See `convoy log FILE`")
 
 
-async def publish(fleet: Fleet, workspace: str, change: int) -> str:
+async def publish(
+    fleet: Fleet, workspace: str, change: int, pull_request: PullRequestSpec | None = None
+) -> str:
     """Have a workspace published, with this change at least. Gives where it is, or why it is not.
 
     Raises:
         Unavailable: no git worker has answered in time.
     """
-    _, published = await _answer(fleet, workspace, PublishWork(), change)
+    work = PublishWork(pull_request=pull_request)
+    seconds = TASK_SECONDS if pull_request else 0  # a push and a rate limit take their time
+    _, published = await _answer(fleet, workspace, work, change, seconds)
     if published.kind is AnswerKind.LANDED and await _check_head(fleet, workspace):
-        _, published = await _answer(fleet, workspace, PublishWork(), change)
+        _, published = await _answer(fleet, workspace, work, change, seconds)
     if published.kind is not AnswerKind.LANDED:
         whole = published.refusal  # the answer's own reason may be cut
         reason = f"{whole.field}: {whole.reason}. {whole.remedy}" if whole else published.reason
@@ -113,7 +119,11 @@ async def publish(fleet: Fleet, workspace: str, change: int) -> str:
     if view is not None and view.base.gate is not None and view.published and view.published.change < change:
         output = last_lines(view.gate.red_output, MAX_QUOTE_CHARS)
         return f"{NOT_PUBLISHED}: the latest changes have not passed the check\n{output}".strip()
-    return f"published on {view.base.branch}" if view else ""
+    link = view.published.pull_request if pull_request and view and view.published else None
+    if link is not None and link.problem:
+        return f"{NOT_PUBLISHED}: {link.problem}"
+    pushed = f"; pull request: {describe_link(link)}" if link else ""
+    return f"published on {view.base.branch}{pushed}" if view else ""
 
 
 async def _check_head(fleet: Fleet, workspace: str) -> bool:

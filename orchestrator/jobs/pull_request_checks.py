@@ -1,0 +1,52 @@
+"""Checks the `pull_request` of a job, as far as that needs neither the repository nor the forge."""
+
+from collections.abc import Iterator
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.git.publish import check_branch
+from codeconvoy.workers.git.source import Remote, locate
+
+MAX_TITLE_CHARS = 200
+MAX_ISSUES = 200
+MAX_ISSUE_NUMBER = 2**31 - 1
+
+
+def pull_request_problems(spec: JobSpec) -> Iterator[BadInput]:
+    """Yield what is wrong with a job's `pull_request`."""
+    if (wanted := spec.pull_request) is None:
+        return
+    yield from _remote_problems(spec.repository, wanted.remote, wanted.fork)
+    try:
+        check_branch(wanted.base or "main")
+    except BadInput as bad:
+        yield BadInput("pull_request.base", bad.reason, bad.remedy)
+    if len(wanted.title) > MAX_TITLE_CHARS or "\n" in wanted.title:
+        yield BadInput("pull_request.title", f"it is no line of up to {MAX_TITLE_CHARS} characters", "Cut it")
+    if len(wanted.closes) > MAX_ISSUES:
+        yield BadInput("pull_request.closes", f"it has more than {MAX_ISSUES} issues", "Make several jobs")
+    # A job that continues another one keeps the links to tasks that it does not repeat.
+    is_continued = bool(spec.retry.job or spec.retry.follow_up)
+    names = {"", *(task.id for task in spec.tasks)}
+    for i, link in enumerate(wanted.closes):
+        field = f"pull_request.closes[{i}]"
+        if not 0 < link.issue <= MAX_ISSUE_NUMBER:
+            yield BadInput(f"{field}.issue", f"{link.issue} is out of range", "Give the issue's number")
+        if link.task not in names and not is_continued:
+            yield BadInput(f"{field}.task", f"no task has the id {link.task!r}", "Give a task this `id`")
+
+
+def _remote_problems(repository: str, remote: str, fork: str) -> Iterator[BadInput]:
+    try:
+        if not isinstance(locate(repository), Remote):
+            return  # the names of its remotes are checked when it is read
+        is_url = isinstance(locate(remote or repository), Remote)
+    except BadInput as bad:
+        yield BadInput("pull_request.remote", bad.reason, bad.remedy)
+        return
+    if not is_url:
+        reason = f"{remote!r} is no URL, and a repository that is given as a URL has no named remotes"
+        yield BadInput("pull_request.remote", reason, "Give the URL of the repository for the pull request")
+    if fork:
+        remedy = "Give the fork's URL as `repository`, and the original's as `pull_request.remote`"
+        yield BadInput("pull_request.fork", "a repository that is given as a URL gets the branch", remedy)

@@ -1,0 +1,1 @@
+"""Turns issues into goals, and the feedback on a pull request into follow-ups."""

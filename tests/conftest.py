@@ -24,7 +24,7 @@ settings.load_profile("tests")
 def pytest_configure() -> None:
     """Keep the developer's accounts and the settings of their coding agents out of all tests."""
     for name in list(os.environ):
-        if re.match(r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_", name):
+        if re.match(r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_|GH_|GITHUB_|GITEA_", name):
             del os.environ[name]
     os.environ.update(CLAUDE_CONFIG_DIR="/nonexistent", CODEX_HOME="/nonexistent")
 

@@ -1,0 +1,432 @@
+"""From issues to merged pull requests: a fleet, a real Gitea, and a stub of GitHub."""
+
+import asyncio
+import json
+import re
+from dataclasses import dataclass
+
+import pytest
+
+from codeconvoy.orchestrator.jobs.submit import write
+from codeconvoy.schemas import ids
+from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.forge.connect import open_forge, require_host
+from tests.support.command_line import Command
+from tests.support.fleets import CORE, Done, Fleet, unique_prefix, until
+from tests.support.git_repos import commit, git, repository
+from tests.support.gitea import Person, gitea
+from tests.support.github_stub import TOKEN, Failure, GitHubStub, Reply, github_stub
+from tests.support.services import erase_prefix
+
+pytestmark = pytest.mark.timeout(900)
+
+AGENT = """#!/bin/sh
+# Runs the last line of its prompt that begins with RUN.
+exec sh -c "$(sed -n 's/^RUN //p' | tail -1)"
+"""
+CHECK = "! grep -r BROKEN --include=*.txt ."
+BREAK = "\N{ZERO WIDTH SPACE}"
+
+
+@dataclass
+class World:
+    fleet: Fleet
+    ann: Person
+    """Owns the repositories."""
+    bot: Person
+    """Has write access, and gives the fleet its token."""
+    eve: Person
+    """Can only read."""
+    github: GitHubStub
+
+
+@pytest.fixture(scope="module")
+def world(kafka, redis_server, tmp_path_factory):
+    directory, prefix = tmp_path_factory.mktemp("forge"), unique_prefix()
+    (agent := tmp_path_factory.mktemp("agent") / "bin" / "script").parent.mkdir()
+    agent.write_text(AGENT)
+    agent.chmod(0o755)
+    roles = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["{agent}"]\n'
+    with gitea() as admin, github_stub(directory / "github") as github:
+        ann, bot, eve = map(admin.add_user, ("ann", "bot", "eve"))
+        # git has credentials of its own for the Gitea, under a second name that is no known forge.
+        (directory / "gitconfig").write_text(f"[credential]\nhelper = store --file {directory}/credentials\n")
+        logins = (url.replace("//", f"//bot:{bot.token}@") for url in (bot.url, other_name(bot.url)))
+        (directory / "credentials").write_text("\n".join(logins) + "\n")
+        environment = {
+            **github.environment,
+            "GITEA_INSTANCE_URL": bot.url,
+            "GITEA_TOKEN": bot.new_token("write:repository", "read:issue", "read:user"),
+            "GIT_CONFIG_GLOBAL": str(directory / "gitconfig"),
+            "no_proxy": "127.0.0.1,localhost",
+        }
+        with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=environment) as fleet:
+            fleet.share(*CORE, "script")
+            yield World(fleet, ann, bot, eve, github)
+    erase_prefix(redis_server, prefix)
+
+
+def other_name(url):
+    return url.replace("127.0.0.1", "localhost")
+
+
+class Project:
+    """A repository on the Gitea, and a user's clone of it."""
+
+    def __init__(self, world, directory, access="write"):
+        self.world, self.ann, self.name = world, world.ann, f"ann/{directory.name}"
+        self.api, self.clone = f"/repos/{self.name}", directory / "clone"
+        self.ann("POST", "/user/repos", name=directory.name, default_branch="main")
+        self.ann("PUT", f"{self.api}/collaborators/bot", permission=access)
+        repository(self.clone, {"list.txt": b"".join(b"line %d\n" % n for n in range(1, 21))})
+        git(self.clone, "push", "--quiet", self.ann.git_url(self.name), "main")
+        git(self.clone, "remote", "add", "origin", f"{self.ann.url}/{self.name}.git")
+        until(lambda: not self.ann("GET", self.api)["empty"], "Gitea has seen the push")
+
+    def start(self, *arguments, **environment):
+        return Command(self.clone, arguments, {**self.world.fleet.environment, **environment})
+
+    def convoy(self, *arguments, **environment):
+        done = self.start(*arguments, **environment).end()
+        return Done(done.returncode, done.stdout, done.stderr)
+
+    def run(self, *arguments):
+        return self.convoy("run", "--agent", "script", "--pr", "-o", "json", *arguments)
+
+    def succeed(self, *arguments):
+        return self.run(*arguments).good().json()
+
+    def issue(self, person, title, command):
+        return str(person("POST", f"{self.api}/issues", title=title, body=f"RUN {command}")["number"])
+
+    def pulls(self):
+        return self.ann("GET", f"{self.api}/pulls?state=all")
+
+    def pull(self, job):
+        """Return a job's pull request, once Gitea has seen its last push."""
+        link = job["pull_request"]
+
+        def look():
+            found = self.ann("GET", f"{self.api}/pulls/{link['number']}")
+            return found if found["head"]["sha"] == self.tip(job["branch"], found["head"]["repo"]) else None
+
+        return until(look, "the pull request has the push")
+
+    def tip(self, branch, repo=None):
+        url = self.ann.git_url(repo["full_name"] if repo else self.name)
+        return git(self.clone, "ls-remote", url, f"refs/heads/{branch}")[:40]
+
+    def file(self, path, ref):
+        return self.ann.request("GET", f"{self.api}/raw/{path}?ref={ref}").text
+
+    def review(self, person, pull, *comments, body=""):
+        lines = [{"path": path, "new_position": line, "body": text} for path, line, text in comments]
+        path = f"{self.api}/pulls/{pull['number']}/reviews"
+        person("POST", path, event="COMMENT", body=body, comments=lines, commit_id=pull["head"]["sha"])
+
+    def replies(self, pull):
+        """Return where the fleet has replied, and what."""
+        path, found = f"{self.api}/pulls/{pull['number']}/reviews", []
+        reviews = [one for page in range(1, 6) for one in self.ann("GET", f"{path}?page={page}")]
+        for review in (one for one in reviews if one["user"]["login"] == "bot"):
+            comments = self.ann("GET", f"{path}/{review['id']}/comments")
+            found += [(one["position"], one["body"]) for one in comments] or [(0, review["body"])]
+        return found
+
+    def merge(self, pull):
+        path = f"{self.api}/pulls/{pull['number']}/merge"
+        options = {"Do": "squash", "delete_branch_after_merge": True}
+        until(lambda: self.ann.request("POST", path, **options).is_success, "the pull request is merged")
+
+    def tasks(self, job_id):
+        """Return the tasks of a job's agents."""
+        states = self.world.fleet.job(job_id).tasks.values()
+        return [state for state in states if state.task.role == "script"]
+
+
+@pytest.fixture
+def project(world, tmp_path):
+    return Project(world, tmp_path)
+
+
+def edit(old, new):
+    return f"sed -i 's/^{old}$/{new}/' list.txt"
+
+
+def test_from_two_issues_to_a_squash_and_on_to_the_next_pull_request(world, project):
+    ann, fleet = world.ann, world.fleet
+    bystander = project.issue(ann, "Stays open", "true")
+    message = f"git commit -qam 'Rename the second line' -m 'Thanks @eve, fixes #{bystander}'"
+    first = project.issue(ann, "Rename line 2", f"{edit('line 2', 'two')}; {message}")
+    second = project.issue(ann, "Rename line 18", f"{edit('line 18', 'eighteen')}; env > env.log")
+    job = project.succeed("--issue", first, "--issue", second, "--check", CHECK)
+
+    pull = project.pull(job)
+    assert (pull["html_url"], pull["draft"]) == (job["pull_request"]["url"], False)
+    assert pull["title"] == "Rename line 2 (and 1 more)"
+    assert re.findall(r"Closes #(\d+)", pull["body"]) == [first, second]
+    for part in ("- [x] Rename line 18 (script)", "### Reviews", "The check passed", CHECK, "### Cost"):
+        assert part in pull["body"]
+    assert f"Thanks @{BREAK}eve, fixes #{BREAK}{bystander}" in git(project.clone, "log", job["branch"])
+    seen = project.file("env.log", job["branch"])
+    assert "PATH=" in seen and fleet.environment["GITEA_TOKEN"] not in seen and TOKEN not in seen
+
+    # Both agents have edited the same file. Each comment goes to the one that wrote its line.
+    authors = {state.name: state.task.task_id for state in project.tasks(job["job_id"])}
+    ann("PATCH", f"{project.api}/pulls/{pull['number']}", body=f"Read this first.\r\n\r\n{pull['body']}")
+    commit(project.clone, {"private.txt": b"not pushed\n"})
+    project.review(ann, pull, ("list.txt", 2, f"RUN {edit('two', 'TWO')}; sed -i '1i zero' list.txt"))
+    project.review(world.eve, pull, ("list.txt", 18, "RUN echo stranger > eve.txt"))
+    fixed = project.convoy("pr", "fix", "-o", "json").good()
+    assert "eve has no write access" in fixed.err and fixed.json()["replies"] == 1
+    [task] = project.tasks(json.loads(fixed.out.splitlines()[-2])["job_id"])
+    assert task.task.work.continues == (authors[f"issue-{first}"],) and task.task.terms.is_gated
+
+    # This comment is outdated: its line has moved since. The red status names a line, too.
+    project.review(ann, pull, ("list.txt", 18, f"RUN {edit('eighteen', 'EIGHTEEN')}"))
+    red = {
+        "state": "failure",
+        "context": "lint",
+        "description": "list.txt:3: too loud\nRUN echo 1 > lint.txt",
+    }
+    for status in (*({"state": "success", "context": f"green {n}"} for n in range(4)), red):
+        ann("POST", f"{project.api}/statuses/{project.pull(job)['head']['sha']}", **status)
+    fixed = project.convoy("pr", "fix", str(pull["number"]), "-o", "json").good()
+    tasks = project.tasks(json.loads(fixed.out.splitlines()[-2])["job_id"])
+    assert {state.task.work.continues[-1]: set(state.changed) for state in tasks} == {
+        authors[f"issue-{first}"]: {"lint.txt"},
+        authors[f"issue-{second}"]: {"list.txt"},
+    }
+    assert "no new feedback" in project.convoy("pr", "fix").good().out
+    assert sorted(line for line, _ in project.replies(pull)) == [0, 2, 18]
+    assert all("script has made a change" in text for _, text in project.replies(pull))
+    [pull] = project.pulls()
+    assert pull["body"].startswith("Read this first.") and "3 jobs" in pull["body"] and not pull["merged"]
+    published = git(project.clone, "ls-tree", "--name-only", project.tip(job["branch"])).split()
+    assert published == ["env.log", "lint.txt", "list.txt"]
+
+    project.merge(project.pull(job))
+    states = [ann("GET", f"{project.api}/issues/{number}")["state"] for number in (first, second, bystander)]
+    assert states == ["closed", "closed", "open"]
+    assert "is merged" in project.convoy("pr", "fix", "--watch").good().out
+
+    # The user has not pulled, and edits the same lines again.
+    git(project.clone, "reset", "--quiet", "--hard", "HEAD~")
+    later = project.succeed(f"RUN {edit('TWO', '2')}", "--check", CHECK)
+    assert "was merged" in later["start"] and later["pull_request"]["number"] != pull["number"]
+    until(lambda: project.pull(later)["mergeable"], "the second pull request is mergeable")
+    project.merge(project.pull(later))
+    assert project.file("list.txt", "main").startswith("zero\nline 1\n2\n")
+    assert fleet.environment["GITEA_TOKEN"] not in fleet["git"].log() and fleet.audit().clean
+
+
+def test_unfinished_work_is_a_draft_that_closes_only_what_has_landed(world, project):
+    done = project.issue(world.ann, "Works", "echo 1 > one.txt")
+    undone = project.issue(world.ann, "Fails at first", "test -e key.txt && echo 2 > two.txt")
+    job = project.run("--issue", done, "--issue", undone).json()
+    pull = project.pull(job)
+    assert (job["status"], pull["draft"]) == ("partial", True)
+    assert re.findall(r"Closes #(\d+)", pull["body"]) == [done]
+    assert "- [ ] Fails at first (script): not done" in pull["body"]
+
+    # A person pushes to the pull request, and corrects a part of its text.
+    content = {"branch": job["branch"], "content": "a2V5Cg==", "message": "Add the key"}
+    world.ann("POST", f"{project.api}/contents/key.txt", **content)
+    body = pull["body"].replace("No check is set.", "I have tried it.")
+    world.ann("PATCH", f"{project.api}/pulls/{pull['number']}", body=body)
+    project.convoy("retry", job["job_id"]).good()
+    [pull] = project.pulls()
+    assert not pull["draft"] and "I have tried it." in pull["body"] and "- [ ]" not in pull["body"]
+    assert re.findall(r"Closes #(\d+)", pull["body"]) == [done, undone]
+    assert (project.file("key.txt", job["branch"]), project.file("two.txt", job["branch"])) == (
+        "key\n",
+        "2\n",
+    )
+
+    world.ann("PATCH", f"{project.api}/pulls/{pull['number']}", state="closed")
+    assert "was closed" in project.run("--workspace", job["workspace"], "RUN touch no.txt").err
+    later = project.succeed("RUN echo 3 > three.txt")
+    assert "was closed" in later["start"] and later["commits"] == 1 and len(project.pulls()) == 2
+
+
+def test_jobs_that_end_together_share_one_pull_request(project):
+    options = ("run", "--agent", "script", "--pr", "-o", "json")
+    running = [project.start(*options, f"RUN echo {name} > {name}.txt") for name in ("a", "b")]
+    ended = [command.end() for command in running]
+    assert [one.returncode for one in ended] == [0, 0], [one.stdout[-3_000:] for one in ended]
+    branch = json.loads(ended[0].stdout.splitlines()[-1])["branch"]
+    assert len(project.pulls()) == 1 and project.tip(branch) == git(project.clone, "rev-parse", branch)
+
+    # The user amends the local branch, which the next job pushes.
+    git(project.clone, "switch", "--quiet", branch)
+    git(project.clone, "commit", "--quiet", "--amend", "-m", "Reworded")
+    git(project.clone, "switch", "--quiet", "main")
+    project.convoy("publish").good()
+    assert git(project.clone, "log", "-1", "--format=%s", project.tip(branch)) == "Reworded"
+
+
+def test_missing_rights_cost_nothing_and_a_fork_needs_none(world, tmp_path):
+    project = Project(world, tmp_path, access="read")
+    refused = project.run("RUN touch one.txt")
+    assert refused.status == 2 and "may not push" in refused.err and "--pr-fork" in refused.err
+
+    def ended():
+        listed = project.convoy("jobs", "-o", "json").json()
+        return [job for job in listed if job["repository"] == str(project.clone) and job["ended"]]
+
+    assert project.tasks(until(ended, "the job has ended")[0]["job_id"]) == []
+
+    fork = world.bot("POST", f"{project.api}/forks", name=tmp_path.name)
+    git(project.clone, "remote", "add", "mine", fork["clone_url"])
+    job = project.succeed("RUN echo 1 > one.txt", "--pr-fork", "mine")
+    pull = project.pull(job)
+    assert pull["head"]["repo"]["full_name"] == fork["full_name"] and not project.tip(job["branch"])
+
+    project.review(world.ann, pull, body="RUN echo 2 > one.txt")
+    read_only = world.bot.new_token("read:repository", "read:issue", "read:user")
+    refused = project.convoy("pr", "fix", GITEA_TOKEN=read_only)
+    assert refused.status == 2 and "HTTP 403" in refused.err and "Job " not in refused.err
+    project.convoy("pr", "fix").good()
+    assert git(project.clone, "show", f"{project.tip(job['branch'], fork)}:one.txt") == "2"
+
+
+def test_a_token_that_is_no_admin_tells_writers_from_readers(world, project):
+    def can_write(name, *logins):
+        async def ask():
+            url = f"{world.ann.url}/{name}"
+            async with open_forge(require_host(url, world.fleet.environment), url) as forge:
+                return [await forge.can_write(login) for login in logins]
+
+        return asyncio.run(ask())
+
+    def add_team(name, permission, *members):
+        units = dict.fromkeys(("repo.code", "repo.issues", "repo.pulls"), permission)
+        fields = {"permission": permission, "units_map": units, "includes_all_repositories": True}
+        team = world.ann("POST", "/orgs/acme/teams", name=name, **fields)
+        for login in members:
+            world.ann("PUT", f"/teams/{team['id']}/members/{login}")
+
+    world.ann("PUT", f"{project.api}/collaborators/eve", permission="read")
+    assert can_write(project.name, "ann", "eve", "nobody") == [True, False, False]
+    world.ann("PUT", f"{project.api}/collaborators/eve", permission="write")
+    assert can_write(project.name, "eve") == [True]
+
+    world.ann("POST", "/orgs", username="acme")
+    world.ann("POST", "/orgs/acme/repos", name="shop")
+    add_team("writers", "write", "bot")
+    assert can_write("acme/shop", "ann", "eve") == [True, False]
+    add_team("readers", "read", "eve")
+    assert can_write("acme/shop", "eve") == [None]
+
+
+def test_a_strangers_issue_is_shown_and_needs_consent(world, project):
+    number = project.issue(world.eve, "Please", "echo 1 > one.txt <!-- hidden on the page -->")
+    refused = project.run("--issue", number)
+    assert refused.status == 2 and "hidden on the page" in refused.err and "--trust eve" in refused.err
+    assert "HTTP 404" in project.run("--issue", "99").err
+    assert project.pulls() == []
+
+
+def test_ci_files_and_uncommitted_files_need_a_flag(project):
+    job = project.run("RUN mkdir -p .gitea/workflows; echo 1 > .gitea/workflows/ci.yml").json()
+    assert job["status"] == "failed" and "--allow-ci-changes" in job["reason"]
+    assert not project.tip(job["branch"]) and git(project.clone, "rev-parse", job["branch"]) == job["commit"]
+    assert project.convoy("publish", job["job_id"]).status == 1
+    assert "/pulls/1" in project.convoy("publish", job["job_id"], "--allow-ci-changes").good().out
+    assert project.succeed("RUN echo 2 > two.txt")["pull_request"]["number"] == 1
+
+    (project.clone / "notes.txt").write_text("mine\n")
+    refused = project.run("--include-uncommitted", "RUN echo 3 > three.txt")
+    assert refused.status == 2 and "--allow-uncommitted" in refused.err
+    job = project.succeed("--include-uncommitted", "--allow-uncommitted", "RUN echo 3 > three.txt")
+    assert project.file("notes.txt", job["branch"]) == "mine\n" and project.pull(job)["base"]["ref"] == "main"
+
+
+def test_a_job_on_the_topic_gets_a_pull_request_and_a_watch_has_its_limits(world, project):
+    def submit(key, goal):
+        job = {
+            "repository": f"{world.ann.url}/{project.name}.git",
+            "tasks": [{"role": "script", "goal": goal}],
+            "pipeline": {"generate": [], "review": [], "test": []},
+            "pull_request": True,
+        }
+        record = lambda fleet: Outgoing(fleet.topics.submissions, key, json.dumps(job).encode())  # noqa: E731
+        world.fleet.ask(lambda fleet: write(fleet, [record(fleet)]))
+        return project.convoy("watch", ids.job_id(key.encode(), 0, 0), "-o", "json").json()
+
+    job = submit("first", "RUN echo 1 > one.txt")
+    assert job["status"] == "succeeded", job["reason"]
+    watch = project.start("pr", "fix", "--watch", "--rounds", "1", "--interval", "1")
+    try:
+        until(lambda: "up to $10.00, 1 round" in watch.errors(), watch.errors)
+        project.review(world.ann, project.pull(job), ("one.txt", 1, "RUN echo 2 > one.txt"))
+        until(lambda: project.replies(project.pull(job)), lambda: watch.output() + watch.errors(), 300)
+        project.review(world.ann, project.pull(job), ("one.txt", 1, "RUN echo 3 > one.txt"))
+        ended = watch.end()
+    finally:
+        watch.kill()
+    assert ended.returncode == 1 and "--rounds is used up. Left: comment of ann on one.txt:1" in ended.stdout
+
+    assert project.convoy("jobs", "-o", "json").json()[0]["budget"]["usd"] == 10
+
+    refused = submit("second", "RUN echo 1 > .gitlab-ci.yml")
+    assert refused["status"] == "failed" and "--allow-ci-changes" in refused["reason"]
+    assert git(project.clone, "ls-remote", project.ann.git_url(project.name)).count("convoy/") == 1
+    assert project.file("one.txt", job["branch"]) == "2\n"
+    assert "not found" in project.file(".gitlab-ci.yml", job["branch"]).lower()
+
+
+def test_another_host_gets_the_branch_and_its_link_is_printed(world, project):
+    git(project.clone, "remote", "set-url", "origin", f"{other_name(world.ann.url)}/{project.name}.git")
+    done = project.convoy("run", "--agent", "script", "--pr", "RUN echo 1 > one.txt").good()
+    assert re.search(rf"(?m)^pr +http://\S+/{project.name}/\S+ .*only pushed", done.out), done.out
+    assert project.pulls() == []
+
+
+def test_github_with_outages(world, project):
+    github = world.github
+    git(project.clone, "clone", "--quiet", "--bare", ".", str(github.root / "acme" / "shop.git"))
+    git(project.clone, "remote", "set-url", "origin", f"{github.url}/acme/shop.git")
+    github.issues[12] = {"title": "Add one", "body": "RUN echo 1 > one.txt", "user": {"login": "ann"}}
+
+    github.failures = [Failure("POST .*/pulls$", Reply(403, {"message": "Resource not accessible"}))]
+    refused = project.run("--issue", "12")
+    assert refused.status == 2 and "GH_ENTERPRISE_TOKEN the rights" in refused.err
+
+    # The forge fails only when the job ends.
+    github.failures = [
+        Failure("GET .*/pulls$", Reply(502, b"Bad Gateway", {"Content-Type": "text/html"}), 99)
+    ]
+    job = project.run("--issue", "12").json()
+    assert job["status"] == "failed" and f"convoy publish {job['job_id'][:8]}" in job["reason"]
+    assert git(project.clone, "show", f"{job['branch']}:one.txt") == "1" and github.pulls == []
+
+    # It is opened, but the worker never learns of that.
+    github.failures = [
+        Failure("POST .*/pulls$", Reply(502, {"message": "lost"}), takes_effect=True),
+        Failure("GET .*/pulls$", Reply(200, []), 2),
+    ]
+    assert project.convoy("publish", job["job_id"]).status == 1
+    project.convoy("publish", job["job_id"]).good()
+    [pull] = github.pulls
+    assert "Closes #12" in pull["body"] and not pull["draft"]
+
+    # The fix is pushed, but its reply fails. The next command only replies.
+    tip = git(project.clone, "rev-parse", job["branch"])
+    comment = github.comment_on_line("ann", "RUN echo 2 >> one.txt", "one.txt", 1, original_commit_id=tip)
+    github.failures = [Failure("POST .*/replies$", Reply(503, {"message": "down"}))]
+    assert project.convoy("pr", "fix", pull["html_url"]).status == 3
+    assert project.convoy("pr", "fix", pull["html_url"], "-o", "json").good().json()["rounds"] == 0
+    assert [one.get("in_reply_to_id") for one in github.line_comments] == [None, comment["id"]]
+    assert git(github.root / "acme" / "shop.git", "show", f"{job['branch']}:one.txt") == "1\n2"
+
+    watch = project.start("pr", "fix", pull["html_url"], "--watch", "--interval", "1")
+    try:
+        github.failures = [Failure("GET .*/pulls/1$", Reply(500, {"message": "down"}), 3)]
+        until(lambda: "Trying again" in watch.errors(), watch.errors)
+        pull.update(state="closed", merged_at="2026-01-01T00:00:00Z")
+        ended = watch.end()
+    finally:
+        watch.kill()
+    assert ended.returncode == 0 and "is merged" in ended.stdout
+    assert TOKEN not in (world.fleet.directory / "credentials").read_text() + world.fleet["git"].log()

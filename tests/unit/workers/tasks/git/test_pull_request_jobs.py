@@ -1,0 +1,96 @@
+"""Jobs with a pull request, on a fleet in memory and a stub of GitHub."""
+
+import pytest
+
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import PullRequestSpec
+from tests.support.daily_jobs import daily_jobs, texts_of
+from tests.support.git_repos import commit, git, repository
+from tests.support.github_stub import github_stub
+
+pytestmark = pytest.mark.timeout(600)
+PR = {"pull_request": PullRequestSpec()}
+
+
+@pytest.fixture
+def github(tmp_path, monkeypatch):
+    with github_stub(tmp_path) as stub:
+        for name, value in {**stub.environment, "no_proxy": "127.0.0.1"}.items():
+            monkeypatch.setenv(name, value)
+        yield stub
+
+
+@pytest.fixture
+def server(github):
+    return repository(github.root / "acme" / "shop", {"a.txt": b"a", "b.txt": b"b"}, bare=True)
+
+
+@pytest.fixture
+def jobs(github, server, tmp_path):
+    git(tmp_path, "clone", "--quiet", str(server), "clone")
+    git(tmp_path / "clone", "remote", "set-url", "origin", f"{github.url}/acme/shop.git")
+    with daily_jobs(tmp_path / "clone") as found:
+        yield found
+
+
+def push_as_a_person(server, branch, files, *, amend=False):
+    work = server.with_suffix("")
+    git(work, "fetch", "--quiet", str(server), branch)
+    git(work, "switch", "--quiet", "--detach", "FETCH_HEAD")
+    if amend:
+        git(work, "reset", "--quiet", "--soft", "HEAD~")
+    commit(work, files)
+    git(work, "push", "--quiet", "--force", str(server), f"HEAD:refs/heads/{branch}")
+
+
+@pytest.mark.parametrize("amend", [False, True])
+def test_what_people_push_to_the_pull_request_is_kept(jobs, github, server, amend):
+    branch, _ = jobs.run("a.txt", "one", **PR)
+    push_as_a_person(server, branch, {"theirs.txt": b"theirs"}, amend=amend)
+    assert jobs.run("b.txt", "two", **PR)[0] == branch
+    assert texts_of(server, branch) == {"a.txt": "one", "b.txt": "two", "theirs.txt": "theirs"}
+    assert len(github.pulls) == 1 and jobs.audit().clean
+
+
+def test_both_are_kept_if_the_local_and_the_pushed_branch_have_moved(jobs, github, server):
+    branch, _ = jobs.run("a.txt", "one", **PR)
+    jobs.run("b.txt", "fixes #3")
+    push_as_a_person(server, branch, {"theirs.txt": b"theirs"})
+    jobs.run("c.txt", "three", **PR)
+    assert set(texts_of(server, branch)) == {"a.txt", "b.txt", "c.txt", "theirs.txt"}
+    assert "#3" not in git(server, "log", branch) and "3 jobs" in github.pulls[0]["body"]
+
+
+def test_jobs_that_are_submitted_together_share_one_pull_request(jobs, github, server):
+    ended = [jobs.end_of(job_id) for job_id in [jobs.submit(f"{n}.txt", **PR) for n in range(4)]]
+    assert [job.status for job in ended] == [JobStatus.SUCCEEDED] * 4, [job.reason for job in ended]
+    # They take turns, so none of them tries to open a second one. The other requests check the rights.
+    assert [status for request, status, _ in github.requests if request.startswith("POST /api/v3")].count(
+        422
+    ) == 4
+    assert len(github.pulls) == 1 and len(texts_of(server, ended[0].published.branch)) == 6
+
+
+def test_after_a_squash_the_next_job_starts_from_the_remote(jobs, github, server):
+    first, _ = jobs.run("a.txt", "one", **PR)
+    push_as_a_person(server, "main", {"a.txt": b"one"})
+    github.pulls[0].update(state="closed", merged_at="2026-01-01T00:00:00Z")
+    second, start = jobs.run("a.txt", "two", **PR)
+    assert second != first and "was merged" in start and "main is behind" in start
+    assert git(server, "rev-parse", f"{second}~") == git(server, "rev-parse", "main")
+    assert texts_of(jobs.repo, "main")["a.txt"] == "a" and len(github.pulls) == 2
+
+
+def test_a_branch_that_others_have_on_the_remote_is_never_overwritten(jobs, server):
+    git(server, "branch", "theirs", "main")
+    push_as_a_person(server, "theirs", {"theirs.txt": b"theirs"})
+    assert "another history" in jobs.fail("a.txt", branch="theirs", **PR)
+    assert "is the base of the pull request" in jobs.fail("a.txt", branch="main", **PR)
+    assert "has no branch 'next'" in jobs.fail("a.txt", pull_request=PullRequestSpec(base="next"))
+    assert jobs.seen == []
+
+
+def test_an_earlier_commit_that_would_close_an_issue_costs_nothing(jobs, github):
+    jobs.run("a.txt", "fixes #3")
+    assert "mentions a person or an issue" in jobs.fail("b.txt", **PR)
+    assert len(jobs.seen) == 1 and github.pulls == []

@@ -217,7 +217,7 @@ class _Fixer:
             elif (text := self.work.reply_to(item, *attempt)) is None:
                 job = attempt[0]
                 self.stopped = (
-                    f"the last fix is {job.status}. Continue it: convoy retry {job.job_id[:SHORT_ID]}"
+                    f"the last fix ended {job.status}. Continue it: convoy retry {job.job_id[:SHORT_ID]}"
                 )
             else:
                 self._ask(partial(_send, pull, item, text))

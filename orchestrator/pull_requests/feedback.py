@@ -29,7 +29,7 @@ class Feedback:
     title: str
     """One line that names it."""
     text: str
-    """The message to the agent."""
+    """The message to the agent. Its first line is the commit's title, unless the agent writes one."""
     comment: ForgeComment | None = None
     """None: it is a CI result."""
     commit: str = ""
@@ -89,9 +89,9 @@ def _of_comment(comment: ForgeComment) -> Feedback:
         body = body[command.end() :]
     if (at := comment.location) is None:
         title = f"{'review' if comment.kind is CommentKind.REVIEW else 'comment'} of {comment.author}"
-        return Feedback(key, title, f"A {title} on the pull request:\n\n{body}", comment)
+        return Feedback(key, title, f"Address the {title} on the pull request\n\n{body}", comment)
     title = f"comment of {comment.author} on {at.path}" + f":{at.line}" * bool(at.line)
-    text = f"A review {title}:\n\n{body}"
+    text = f"Address the {title}\n\n{body}"
     if comment.hunk:
         hunk = last_lines(comment.hunk, _HUNK_CHARS)
         text += f"\n\nIt was written below this diff. The file may have changed since.\n\n{hunk}"
@@ -104,7 +104,7 @@ def _key_of(check: FailedCheck) -> str:
 
 def _of_check(check: FailedCheck, output: str) -> Feedback:
     parts = (
-        f"The CI check {check.name!r} has failed on the pull request. Fix the cause.",
+        f"Fix the failed CI check {check.name!r}",
         check.summary[:MAX_OUTPUT_CHARS],
         last_lines(output, 2 * MAX_OUTPUT_CHARS),
     )

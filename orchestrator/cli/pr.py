@@ -26,11 +26,11 @@ from codeconvoy.orchestrator.cli.common import (
     stored_fleet,
     with_fleet,
 )
-from codeconvoy.orchestrator.cli.inspect import reader_of
 from codeconvoy.orchestrator.cli.jobs import resume, run_spec
 from codeconvoy.orchestrator.cli.pr_options import AllowCiOption, TrustOption
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.jobs.submit import user_name

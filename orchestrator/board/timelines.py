@@ -11,7 +11,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
 
 MAX_TIMELINES = 20
-PATIENCE_SECONDS = 0.6
+PATIENCE_SECONDS = 1.5
 """How long a page waits for a timeline. It is then shown without the rest, which follows live."""
 
 

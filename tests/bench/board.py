@@ -2,8 +2,10 @@
 
 import statistics
 import time
+import urllib.request
 from collections.abc import Iterator
 from functools import partial
+from urllib.parse import urljoin
 
 from playwright.sync_api import Page, expect
 
@@ -55,6 +57,7 @@ def measure(ground: Ground) -> Iterator[Figure]:
 
         board = fleet.begin("board")
         link, idle = printed_link(board), ground.count(IDLE_SECONDS)
+        urllib.request.urlopen(urljoin(link, "/livez"), timeout=WAIT_MS / 1000).close()  # it has started
         yield Figure("CPU of a board without visitors", _cpu_a_minute(board, idle), "s a minute")
         with opened(browser, link) as page:
             for name in ("first", "again"):

@@ -36,7 +36,7 @@ class ConfluentRegistry:
             raise Unavailable(
                 "schema registry",
                 f"its client is not installed ({error})",
-                "pip install codeconvoy[registry]",
+                "Install codeconvoy with its extra `registry`",
             ) from error
         return cls(SchemaRegistryClient.new_client({"url": url, "timeout": TIMEOUT_SECONDS}))
 

@@ -98,8 +98,10 @@ def subject_of(task: Task) -> str:
 
 
 def goal_of(spec: JobSpec) -> str:
-    """What a job is to do: if only its tasks have goals, that of the first."""
-    return spec.goal or next((task.goal for task in spec.tasks if task.goal), "")
+    """Return a job's goal, or else that of its first task."""
+    of_task = next((task.goal for task in spec.tasks if task.goal), "")
+    # A follow-up inherits the goal of a whole job, but continues only some of its tasks.
+    return (of_task or spec.goal) if spec.retry.follow_up else (spec.goal or of_task)
 
 
 def short_goal(goal: str) -> str:

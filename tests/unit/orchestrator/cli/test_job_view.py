@@ -16,7 +16,7 @@ from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
-from codeconvoy.schemas.job_spec import Budget, Pipeline, TaskSpec
+from codeconvoy.schemas.job_spec import Budget, Pipeline, Retry, TaskSpec
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, TestWork
 from codeconvoy.workers.agents.coding.progress import Activity
@@ -259,6 +259,7 @@ def test_a_job_whose_tasks_have_the_goals_is_listed_with_the_first() -> None:
     tasks = (TaskSpec(role="generator", path="a.py"), TaskSpec(role="generator", goal="Add type hints"))
     assert goal_of(spec(goal="", tasks=tasks)) == "Add type hints"
     assert goal_of(spec(tasks=tasks)) == "improve it"
+    assert goal_of(spec(tasks=tasks, retry=Retry(follow_up="key"))) == "Add type hints"
     assert len(short_goal("猫" * 100 + "\nmore")) == 60
 
 

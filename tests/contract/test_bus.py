@@ -16,6 +16,7 @@ from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, MAX_LETTER_BYTES, 
 from codeconvoy.workers.bus.kafka import reader as reader_module
 from codeconvoy.workers.bus.limits import MAX_METADATA
 from codeconvoy.workers.bus.protocol import Committed, Consumer, Outgoing, Record, TopicPartition
+from tests.contract.pool_engines import until_true
 from tests.contract.worlds import PARTITIONS, SECONDS, World, bus_with_topic, read_all, run
 from tests.support.group_members import Listener, Member, exactly, joined, outs, values
 
@@ -515,8 +516,13 @@ def test_a_closed_client_is_let_go(world: World) -> None:
             await reader.close()
             del reader
             bus.reader()
-            gc.collect()
-            assert gone() is None
+
+            def is_freed() -> bool:
+                gc.collect()
+                return gone() is None
+
+            # The reader's thread holds it until it has returned from the request that closes it.
+            await until_true(is_freed)
 
     run(go())
 

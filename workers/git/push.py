@@ -42,7 +42,7 @@ def check_push(source: Source, branch: str) -> None:
     """
     if not isinstance(source.location, Remote):
         return
-    arguments = [*PUSH, "--dry-run", "--", source.location.url, f"+{source.commit}:refs/heads/{branch}"]
+    arguments = dry_run_arguments(source.location.url, branch, source.commit)
     try:
         git(Path(source.repo.path), arguments, deadline=_DRY_RUN_SECONDS)
     except GitFailed as failed:
@@ -59,10 +59,8 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
         Unavailable: the remote can't be reached, or the branch is checked out there.
     """
     name, mirror = f"refs/heads/{branch}", Path(source.repo.path)
-    # The lease is a compare-and-swap on the server; an empty one means that there is no such branch.
-    lease = f"--force-with-lease={name}:{current or ''}"
     try:
-        git(mirror, [*PUSH, lease, "--", url, f"{tip}:{name}"])
+        git(mirror, push_arguments(url, branch, current, tip))
     except GitFailed as failed:
         if remote_refs_of(url).get(name) != current:
             return False
@@ -76,6 +74,18 @@ def push(source: Source, url: str, branch: str, current: str | None, tip: str) -
         reason += f"The commits are on host {socket.gethostname()}: `{fetch}`"
         raise BadInput("push", reason, "Remove the cause, then run `convoy publish`") from failed
     return True
+
+
+def dry_run_arguments(url: str, branch: str, tip: str) -> list[str]:
+    """Return git's arguments for a push that tests the write access, and sends nothing."""
+    return [*PUSH, "--dry-run", "--", url, f"+{tip}:refs/heads/{branch}"]
+
+
+def push_arguments(url: str, branch: str, current: str | None, tip: str) -> list[str]:
+    """Return git's arguments for a push that moves a branch only if it is still at `current`."""
+    name = f"refs/heads/{branch}"
+    # The lease is a compare-and-swap on the server; an empty one means that there is no such branch.
+    return [*PUSH, f"--force-with-lease={name}:{current or ''}", "--", url, f"{tip}:{name}"]
 
 
 def is_outage(output: str) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
-from codeconvoy.workers.git.push import PUSH, is_outage
+from codeconvoy.workers.git.push import dry_run_arguments, is_outage, push_arguments
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.source import FETCH, Source, common_directory
 from codeconvoy.workers.redact import Redactor, url_secrets
@@ -60,8 +60,7 @@ class GitServer:
         Raises:
             BadInput, Unavailable: as `branches`.
         """
-        arguments = [*PUSH, "--dry-run", "--", self.url, f"+{source.commit}:refs/heads/{branch}"]
-        self._git(source, "pushing to", arguments, _ASK_SECONDS)
+        self._git(source, "pushing to", dry_run_arguments(self.url, branch, source.commit), _ASK_SECONDS)
 
     def push(self, source: Source, branch: str, current: str | None, tip: str) -> str:
         """Move a branch from `current` to `tip`. Return the link that the server prints, if any.
@@ -69,8 +68,7 @@ class GitServer:
         Raises:
             BadInput, Unavailable: as `branches`. A branch that has moved meanwhile is refused.
         """
-        name = f"refs/heads/{branch}"
-        arguments = [*PUSH, f"--force-with-lease={name}:{current or ''}", "--", self.url, f"{tip}:{name}"]
+        arguments = push_arguments(self.url, branch, current, tip)
         link = _LINK.search(self._git(source, "pushing to", arguments))
         return link[1] if link else ""
 

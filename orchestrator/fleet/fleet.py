@@ -30,7 +30,7 @@ from codeconvoy.workers.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.redact import BY_SHAPE, Redactor
 from codeconvoy.workers.store.partition_state import RedisStore
 
-STATES_VERSION = 10
+STATES_VERSION = 11
 """Of the folds' rules and of how their states are laid out. A process takes no state of another version:
 it folds its own from the log, in silence. What Redis holds of others can be deleted."""
 

@@ -9,8 +9,6 @@ unexport PYTHONDONTWRITEBYTECODE
 TOOLS := $(CURDIR)/build/tools
 export PATH := $(PATH):$(TOOLS)
 INSTALL := PYTHON="$(PYTHON)" TOOLS="$(TOOLS)" deploy/install-programs.sh
-TEST_PROGRAMS := bwrap chromium etcd git-lfs gitea helm javac jq kcat kube-apiserver kube-controller-manager kubectl \
-	mvn npm openssl prometheus redis-server ssh-keygen
 KAFKA_LOCK := orchestrator/local/kafka.lock
 PACKAGES := schemas workers orchestrator
 COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no-emit-find-links \
@@ -32,8 +30,8 @@ demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKE
 	@$(INSTALL) bwrap || echo "The demo goes on without running its tests."
 	$(BIN)/python -m codeconvoy.orchestrator.demo --broker $(BROKER)
 
-programs: ## install the programs that the tests need
-	@$(INSTALL) $(TEST_PROGRAMS)
+programs: $(VENV)/.dev ## install the outside programs that tests need
+	@$(INSTALL) $$($(BIN)/python -m tests.support.needs)
 
 test: programs check ## run all checks and all suites, on a real Kafka and a real Redis
 	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -

@@ -6,6 +6,9 @@ set -euo pipefail
 # The package for apt-get, dnf and pacman, if it is not named like its program.
 declare -A PACKAGES=(
     [bwrap]="bubblewrap bubblewrap bubblewrap"
+    [cargo]="cargo cargo rust"
+    [g++]="g++ gcc-c++ gcc"
+    [initdb]="postgresql postgresql-server postgresql"
     [javac]="default-jdk-headless java-latest-openjdk-devel jdk-openjdk"
     [mvn]="maven maven maven"
     [redis-server]="redis-server redis valkey"
@@ -13,20 +16,26 @@ declare -A PACKAGES=(
     [venv]="python3-venv python3 python"
 )
 
-# Debian has none of these, or none that fit together. They go from conda-forge into TOOLS, without root.
+# Debian lacks these, or has versions that are too old. They go from conda-forge into TOOLS, without root.
 declare -A CONDA_PACKAGES=(
     [etcd]="etcd=3.4"
     [gitea]="gitea=1.25"
+    [go]="go-nocgo"
+    [gradle]="gradle=9"
     [helm]="kubernetes-helm=4.2"
     [kube-apiserver]="kubernetes-server=1.34"
     [kube-controller-manager]="kubernetes-server=1.34"
     [kubectl]="kubernetes-client=1.34"
+    [poetry]="poetry=2"
+    [pre-commit]="pre-commit=4"
+    [uv]="uv"
 )
 
 has() {
     case $1 in
     venv) "${PYTHON:-python3}" -c 'import venv, ensurepip' ;;
     javac) [[ $(javac -version 2>&1) =~ javac\ ([0-9]+) ]] && ((BASH_REMATCH[1] >= 17)) ;;
+    initdb) command -v initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' ;;
     *) command -v "$1" ;;
     esac >/dev/null 2>&1
 }
@@ -45,15 +54,18 @@ unpack_bubblewrap() (
         mv unpacked/usr/bin/bwrap . && rm -r unpacked bubblewrap_*.deb
 ) >/dev/null 2>&1
 
-# Only the programs are linked: their environment also has a git and an openssl, which must not hide the system's.
+# Only the programs are linked: an environment may also have a git and an openssl, which must not hide the system's.
 install_from_conda() {
-    local conda program packages=()
+    local conda program package prefix
     conda=$(command -v micromamba || command -v mamba || command -v conda) ||
         fail "Missing: $*. Install micromamba, mamba or conda to get them from conda-forge, and run make again."
-    for program in "${!CONDA_PACKAGES[@]}"; do packages+=("${CONDA_PACKAGES[$program]}"); done
     echo "Installing from conda-forge into $TOOLS: $*."
-    "$conda" create --quiet --yes --prefix "$TOOLS/conda" --override-channels --channel conda-forge "${packages[@]}"
-    for program; do ln -sf "conda/bin/$program" "$TOOLS/$program"; done
+    for program; do
+        package=${CONDA_PACKAGES[$program]} && prefix=conda-${package%=*}
+        [ -e "$TOOLS/$prefix/bin/$program" ] ||
+            "$conda" create --quiet --yes --prefix "$TOOLS/$prefix" --override-channels --channel conda-forge "$package"
+        ln -sf "$prefix/bin/$program" "$TOOLS/$program"
+    done
 }
 
 missing=() from_conda=()

@@ -13,6 +13,8 @@ from hypothesis import HealthCheck, settings
 from tests.support.services import erase_prefix, kafka_for_tests, redis_for_tests
 from tests.support.short_reports import shorten_report
 
+pytest_plugins = ["tests.support.markers"]
+
 # A busy machine must not fail a test: neither how long an example takes nor how long it takes to draw it is
 # looked at. What fails is printed in a form that can be played again.
 settings.register_profile(

@@ -7,6 +7,16 @@ from codeconvoy.workers.bus.memory.bus import MemoryBus
 from tests.contract.worlds import World
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark the variants of a test that run on a real server. A world on Kafka has its stores in Redis."""
+    params = item.callspec.params if hasattr(item, "callspec") else {}
+    on_kafka = params.get("world", "memory") != "memory"
+    if on_kafka:
+        item.add_marker("kafka")
+    if on_kafka or "redis" in params.values():
+        item.add_marker("redis")
+
+
 @pytest.fixture(params=["memory", "kafka", "kafka-848"])
 def world(request: pytest.FixtureRequest, prefix: str) -> World:
     if request.param == "memory":

@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+import pytest
+
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.orchestrator.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.local.services import LocalRedis
@@ -54,6 +56,7 @@ def test_tasks_are_notified_of_their_fields(redis_url: str, prefix: str) -> None
     run(go())
 
 
+@pytest.mark.redis
 def test_a_redis_that_went_and_came_is_listened_to_again(tmp_path: Path, prefix: str) -> None:
     binary = shutil.which("redis-server") or embedded_redis_binary()
     assert binary, "install redis-server"

@@ -87,6 +87,8 @@ def answered(fleet: Fleet, sent: Sequence[tuple[int, int]]) -> list[Mapping[str,
     return [found[at] for at in sent]
 
 
+@pytest.mark.jq
+@pytest.mark.kcat
 def test_kcat_submits_a_job_and_shows_its_answer(
     fleet: Fleet, job: Mapping[str, Any], tmp_path: Path
 ) -> None:
@@ -101,7 +103,7 @@ def test_kcat_submits_a_job_and_shows_its_answer(
     assert fleet.ended(answer["job_id"]).status is JobStatus.SUCCEEDED, answer
 
 
-@pytest.mark.parametrize("language", ["python", "java"])
+@pytest.mark.parametrize("language", ["python", pytest.param("java", marks=pytest.mark.jdk)])
 def test_a_program_submits_a_job_and_waits_for_the_answer(
     fleet: Fleet, job: Mapping[str, Any], tmp_path: Path, language: str
 ) -> None:

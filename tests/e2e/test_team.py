@@ -5,6 +5,8 @@ import shlex
 import threading
 from pathlib import Path
 
+import pytest
+
 from codeconvoy.orchestrator.jobs.job_results import open_questions
 from codeconvoy.schemas.results import Reviewed
 from tests.support.agent_jobs import FILES, KEY, Place
@@ -14,6 +16,8 @@ from tests.support.fleets import CORE, JOB_SECONDS, Fleet
 from tests.support.git_repos import git
 from tests.support.llm_server import Asked, ModelServer
 from tests.support.llm_shapes import Said
+
+pytestmark = pytest.mark.agents
 
 ROLES = """
 [roles.claude-code]

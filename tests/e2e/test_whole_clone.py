@@ -3,9 +3,13 @@
 import json
 import re
 
+import pytest
+
 from tests.support.checkout_world import shell
 from tests.support.fleets import CORE, Fleet
 from tests.support.git_repos import commit, git, repository
+
+pytestmark = pytest.mark.git_lfs
 
 ARGV = ["sh", "-c", "sed -n 's/^RUN //p' | head -1 | sh -e"]
 ROLES = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = {json.dumps(ARGV)} }}\n'

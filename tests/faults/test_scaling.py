@@ -8,6 +8,8 @@ import pytest
 from tests.support.cluster import SLOTS, WAIT_SECONDS, Cluster, cluster
 from tests.support.fleets import PARTITIONS, until
 
+pytestmark = pytest.mark.agents
+
 STEPS = 10_000
 """No agent ends before the model lets it."""
 

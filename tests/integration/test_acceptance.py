@@ -14,6 +14,8 @@ from tests.support.git_repos import git
 from tests.support.llm_server import ModelServer
 from tests.support.services import erase_prefix
 
+pytestmark = pytest.mark.jq
+
 AGENTS = {"author": "edit", "first": "review", "second": "edit", "judge": "review", "prober": "test"}
 """Scripted coding agents, with their kinds. Each runs the line of the goal that begins with its name."""
 SCRIPT = """vote() { printf '{"approved": %%s, "comments": ["%%s"]}' "$1" "$2" > ~/convoy-vote.json; }

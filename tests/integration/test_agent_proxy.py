@@ -28,6 +28,8 @@ from tests.support.coding_agents import Ended, bridge, claude_argv, codex_argv, 
 from tests.support.llm_server import ModelServer, status
 from tests.support.memory_budget_log import Log
 
+pytestmark = pytest.mark.agents
+
 KEY = "sk-the-real-key-0123456789abcdef"
 OLD, NEW = "return a - b", "return a + b"
 MODELS = {"anthropic": "claude-sonnet-4-5", "openai": "gpt-5.4"}

@@ -28,6 +28,7 @@ WRITER = (
 )
 
 
+@pytest.mark.browser
 def test_the_page_reports_a_lost_redis_and_kafka_and_recovers_without_a_reload(prefix, tmp_path):
     kafka = LocalKafka(kafka_jars(jar_cache()), tmp_path / "kafka")
     redis = LocalRedis(shutil.which("redis-server") or embedded_redis_binary(), tmp_path / "redis")

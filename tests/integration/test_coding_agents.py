@@ -29,6 +29,8 @@ from tests.support.llm_server import Asked, Fault, ModelServer, status
 from tests.support.llm_shapes import Said, ToolCall
 from tests.support.services import erase_prefix
 
+pytestmark = pytest.mark.agents
+
 ROLES = r"""
 [roles.sed]
 kind = "edit"

@@ -17,6 +17,8 @@ from tests.support.git_repos import repository
 from tests.support.llm_server import ModelServer, midway, status
 from tests.support.services import erase_prefix
 
+pytestmark = pytest.mark.agents
+
 AGENTS = ("claude-code", "codex")
 MCP_SERVER = b"""import json, sys
 for line in sys.stdin:

@@ -15,6 +15,8 @@ from tests.support.pods import Pod, stored_data
 from tests.support.private_git_server import READER, WRITER, serve_privately
 from tests.support.services import delete_topics
 
+pytestmark = [pytest.mark.agents, pytest.mark.kubernetes]
+
 AGENTS = ("claude-code", "codex")
 SANDBOXED = {"runner", *AGENTS}
 BOARD_TOKEN = "a-made-up-token-of-sufficient-length"

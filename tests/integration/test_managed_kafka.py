@@ -15,6 +15,8 @@ from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from tests.support.fleets import Fleet, until
 from tests.support.services import jar_cache, java_classpath
 
+pytestmark = pytest.mark.jdk
+
 POLICY = """
 public class Policy implements org.apache.kafka.server.policy.CreateTopicPolicy {
     public void validate(RequestMetadata topic) {

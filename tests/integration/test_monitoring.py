@@ -33,6 +33,8 @@ from tests.support.prometheus import Prometheus, alerts, prometheus, promtool
 from tests.support.services import erase_prefix
 from tests.support.workspaces import proposed, record
 
+pytestmark = pytest.mark.prometheus
+
 CONTENT = b"one = 1\n" + b"".join(b"line%d = %d\n" % (number, number) for number in range(20)) + b"last = 1\n"
 EDIT = "SUMMARY: an edit\n{path}\n<<<<<<< SEARCH\n{old}\n=======\n{new}\n>>>>>>> REPLACE\n"
 MERGED = "SUMMARY: both\n<<<<<<< REGION 1\none = 3\n>>>>>>> REGION 1\n"

@@ -2,10 +2,13 @@
 
 import subprocess
 
+import pytest
 from confluent_kafka import KafkaError
 
 from codeconvoy.workers.bus.kafka.retriable import is_retriable
 from tests.support.services import java_classpath
+
+pytestmark = pytest.mark.jdk
 
 PROGRAM = """
 import org.apache.kafka.common.errors.RetriableException;

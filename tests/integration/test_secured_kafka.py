@@ -22,6 +22,8 @@ from tests.support.fleets import CORE, SESSION_MS, Fleet
 from tests.support.git_repos import repository
 from tests.support.secured_kafka import SecuredKafka, bindings_of, secured_kafka
 
+pytestmark = [pytest.mark.jdk, pytest.mark.openssl]
+
 ROLES = ("isort", "unused-imports", "lint-reviewer")
 PROCESSES = (*(name for name in CORE if name != "runner"), *ROLES)
 """No test file is run here."""

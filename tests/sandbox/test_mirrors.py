@@ -131,6 +131,7 @@ def test_the_workers_proxy_is_used_with_its_login(project, proxy, scheme):
     assert [one["Proxy-Authorization"] for one in proxy.requests] == [basic_login("proxy", "word")]
 
 
+@pytest.mark.node
 def test_npm_reaches_a_mirror_with_a_login(project, proxy):
     npmrc = "registry=https://mirror.test/repo/\n//mirror.test/:_auth=${AUTH}\nupdate-notifier=false"
     plant(project.home, {".npmrc": npmrc})
@@ -138,6 +139,7 @@ def test_npm_reaches_a_mirror_with_a_login(project, proxy):
     assert project.check("cat version", "npm view dep version --fetch-retries 0 > version") == "1.2.3"
 
 
+@pytest.mark.maven
 def test_maven_reaches_a_mirror_with_a_login(project, proxy):
     settings = """<settings xmlns="http://maven.apache.org/SETTINGS/1.0.0">
         <mirrors><mirror><id>m</id><mirrorOf>*</mirrorOf><url>https://mirror.test/repo</url></mirror></mirrors>

@@ -72,6 +72,7 @@ def test_the_shell_has_a_terminal_in_which_ctrl_c_stops_only_the_command(web, en
             os.close(inner)
 
 
+@pytest.mark.node
 def test_init_tries_what_it_has_detected_and_keeps_an_existing_file(convoy, web):
     done = convoy("init", "--prepare", "")
     assert "the check passes" in done.stderr
@@ -103,6 +104,7 @@ def test_init_does_not_write_through_a_symlink(convoy, web):
     assert (web / "a.txt").read_text() == "committed\n"
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(("script", "has_report"), [(b'echo "<testsuite/>" > "${3#*=}"', True), (b"", False)])
 def test_init_sets_up_a_report_only_if_the_check_writes_it(convoy, web, script, has_report):
     commit(web, {"package.json": b'{"scripts": {"test": "sh vitest"}}', "vitest": script})

@@ -34,7 +34,7 @@ _OFFLINE = (
 @contextmanager
 def chromium() -> Iterator[Browser]:
     """Start the system's Chromium. It can reach only loopback."""
-    program = shutil.which("chromium") or shutil.which("chromium-browser")
+    program = shutil.which("chromium")
     assert program, "Chromium is missing: run `make programs`"
     expect.set_options(timeout=WAIT_MS)
     with (

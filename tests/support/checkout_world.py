@@ -1,6 +1,7 @@
 """A workspace around a real repository, with checkouts of it."""
 
 import asyncio
+import os
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
@@ -59,5 +60,5 @@ def shell(directory: Path, script: str) -> str:
 def as_agent(checkout: Checkout, script: str) -> None:
     """Run a script in a checkout. `c NAME` appends to that file, and commits under that title."""
     commit = 'c() { echo x >> "$1"; git add -A; git commit -qm "$@"; }'
-    environment = {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_EDITOR": "true"}
+    environment = {"PATH": os.environ["PATH"], "GIT_EDITOR": "true"}
     subprocess.run(["sh", "-ec", f"{commit}; {script}"], cwd=checkout.path, env=environment, check=True)

@@ -1,6 +1,7 @@
 """Runs `prepare` and checks on a small generated project, as a worker with a given environment would."""
 
 import asyncio
+import os
 from pathlib import Path
 
 from codeconvoy.workers.checkouts.preparation import Preparations
@@ -32,10 +33,10 @@ class Project:
         self.preparations = Preparations(root)
 
     def use(self, *path, settings=None, **variables) -> None:
-        """Give the worker these folders before the system's on its PATH, and these variables."""
+        """Give the worker these folders before the test's own on its PATH, and these variables."""
         environment = {
             "HOME": str(self.home),
-            "PATH": ":".join((*map(str, path), "/usr/bin", "/bin")),
+            "PATH": ":".join((*map(str, path), os.environ["PATH"])),
             **variables,
         }
         self.preparations = Preparations(

@@ -5,6 +5,8 @@ import json
 import subprocess
 from typing import Any
 
+import pytest
+
 from codeconvoy.schemas.encoding.codec import FILES
 from tests.support.asyncapi import FILE, document, text
 from tests.support.coding_agents import installed_agents
@@ -23,6 +25,7 @@ def test_the_file_is_what_the_tables_give() -> None:
     assert FILE.read_text() == text(), "run python -m tests.support.asyncapi"
 
 
+@pytest.mark.node
 def test_it_is_valid() -> None:
     wrong: dict[str, Any] = copy.deepcopy(document())
     wrong["operations"]["detector.writes.events"]["action"] = "write"

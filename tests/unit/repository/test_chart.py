@@ -15,6 +15,8 @@ from tests.support.kubernetes import CHART, REQUIRED, Refused, render
 from tests.support.pages import ROOT, blocks, check_command
 from tests.support.prometheus import alerts, promtool
 
+pytestmark = pytest.mark.helm
+
 MONITORED = {
     "monitoring": {"podMonitor": {"enabled": True}, "alerts": {"enabled": True}},
     "keda": {"prometheusAddress": "http://prometheus.invalid:9090"},
@@ -201,6 +203,7 @@ def evaluate(directory, rules, *cases):
     promtool("test", "rules", str(directory / "tests.yml"))
 
 
+@pytest.mark.prometheus
 def test_the_alerts_are_those_of_the_file_for_this_fleet_only(tmp_path):
     rules = render(tmp_path, REQUIRED, MONITORED)["PrometheusRule"]["convoy"]["spec"]
     rendered = {rule["alert"]: rule["expr"] for rule in rules["groups"][0]["rules"]}
@@ -218,6 +221,7 @@ def test_the_alerts_are_those_of_the_file_for_this_fleet_only(tmp_path):
     evaluate(tmp_path, rules, (series, firing % "", [1]), (series, firing % ',component="detector"', [1]))
 
 
+@pytest.mark.prometheus
 def test_keda_counts_the_tasks_that_workers_can_take(tmp_path):
     objects = render(tmp_path, REQUIRED, MONITORED, {"workers": {"codex": SCALED}})
     query = objects["ScaledObject"]["convoy-codex"]["spec"]["triggers"][0]["metadata"]["query"]

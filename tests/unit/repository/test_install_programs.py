@@ -56,9 +56,9 @@ def install_gitea(directory):
 
 def test_programs_that_debian_lacks_come_from_conda_forge_once(tmp_path):
     (tmp_path / "ln").symlink_to(shutil.which("ln"))
-    (tmp_path / "conda/bin").mkdir(parents=True)
+    (tmp_path / "conda-gitea/bin").mkdir(parents=True)
     (tmp_path / "mamba").write_text(
-        f'#!/bin/sh\necho "$@" >> called; {shutil.which("cp")} mamba conda/bin/gitea\n'
+        f'#!/bin/sh\necho "$@" >> called; {shutil.which("cp")} mamba conda-gitea/bin/gitea\n'
     )
     (tmp_path / "mamba").chmod(0o755)
     assert install_gitea(tmp_path).returncode == install_gitea(tmp_path).returncode == 0

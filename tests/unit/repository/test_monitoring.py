@@ -82,6 +82,7 @@ def names_in(text: str) -> set[str]:
     return {re.sub(r"_(bucket|count|sum)$", "", name) for name in re.findall(r"\bconvoy_\w+", text)}
 
 
+@pytest.mark.prometheus
 def test_the_names_follow_prometheus_conventions(exposed: str) -> None:
     promtool("check", "metrics", given=exposed)
 
@@ -117,6 +118,7 @@ def test_the_dashboards_are_as_generated() -> None:
     assert {file: file.read_text() for file in (DIRECTORY / "dashboards").iterdir()} == written()
 
 
+@pytest.mark.prometheus
 def test_the_configuration_is_valid() -> None:
     promtool("check", "config", str(ROOT / "deploy" / "prometheus.yml"))
 
@@ -127,6 +129,7 @@ def test_every_alert_has_a_runbook() -> None:
         assert ROOT / page == PAGE and anchor in anchors(PAGE)
 
 
+@pytest.mark.prometheus
 def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path) -> None:
     assert set(FAULTS) == set(alerts())
     cases = [case(name, "healthy", {}, fires=False) for name in FAULTS]

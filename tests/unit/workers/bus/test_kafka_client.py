@@ -143,6 +143,7 @@ def test_creating_a_topic_is_retried():
     assert bus._admin.create_topics.call_count == 2
 
 
+@pytest.mark.kcat
 def test_a_header_whose_name_is_not_utf_8_harms_nobody() -> None:
     """Cold, it was an error; once CPython had specialised the call, the end of the process."""
     owner = Producer({"test.mock.num.brokers": 1, "log_level": 3})

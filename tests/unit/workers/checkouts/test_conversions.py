@@ -12,6 +12,8 @@ from tests.support.checkout_world import CheckoutWorld, collect, edits, move, sh
 from tests.support.git_repos import commit, git, repository
 from tests.support.static_git_server import serve_repositories
 
+pytestmark = pytest.mark.git_lfs
+
 LOGO = b"\x89PNG\0" * 1000
 
 

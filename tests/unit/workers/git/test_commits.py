@@ -74,6 +74,7 @@ def amend(repo, path, text):
     return git(repo, "rev-parse", "out")
 
 
+@pytest.mark.ssh
 def test_an_agent_s_message_is_kept_and_can_t_forge_trailers(repo):
     world = published(repo)
     world.edit({"c": b"3"})
@@ -88,6 +89,7 @@ def test_an_agent_s_message_is_kept_and_can_t_forge_trailers(repo):
     assert world.publish().commit == tip
 
 
+@pytest.mark.ssh
 @pytest.mark.parametrize(
     ("settings", "expected"),
     [
@@ -121,6 +123,7 @@ def test_commits_from_before_an_identity_was_set_keep_their_ids(repo):
     assert log(repo, "%H")[1:] == old
 
 
+@pytest.mark.ssh
 def test_a_repository_chooses_the_key_but_not_the_program(repo, tmp_path, key, configure):
     for name in ("users", "repositorys"):
         (tmp_path / name).write_text('#!/bin/sh\ntouch "$0.ran"\nexec ssh-keygen "$@"\n')
@@ -134,6 +137,7 @@ def test_a_repository_chooses_the_key_but_not_the_program(repo, tmp_path, key, c
     assert log(repo, "%G?") == ["G", "G"]
 
 
+@pytest.mark.ssh
 def test_signed_commits_are_published_once_though_each_signature_differs(repo, tmp_path):
     key = tmp_path / "random"
     subprocess.run(["ssh-keygen", "-q", "-t", "ecdsa", "-N", "", "-f", key], check=True)
@@ -144,6 +148,7 @@ def test_signed_commits_are_published_once_though_each_signature_differs(repo, t
     assert world.publish().commit == tip
 
 
+@pytest.mark.ssh
 def test_a_key_that_can_t_sign_stops_the_job_at_its_start(repo, tmp_path):
     refusal = world_of(repo, signing_key=str(tmp_path / "missing"), signing_format="ssh").open("a")
     assert refusal.reason.startswith("signing: commits can't be signed")

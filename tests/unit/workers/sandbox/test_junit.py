@@ -107,6 +107,7 @@ def test_only_regular_files_that_the_command_wrote_count(tmp_path):
     assert "exceed 64 MiB" in files.read().problem
 
 
+@pytest.mark.sandbox
 @pytest.mark.parametrize("printing", ["printf '[%s]'\n", "printf '[%s]' \"$@\"; true"])
 def test_names_are_arguments_and_the_report_overrules_the_exit_status(tmp_path, printing):
     repo = repository(tmp_path / "repo", {"web/made": failing("a")})

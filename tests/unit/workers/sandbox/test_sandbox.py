@@ -21,6 +21,8 @@ from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from tests.support.directories import copy_of
 
+pytestmark = pytest.mark.sandbox
+
 MIB = 1024**2
 BLIND = "import os; os.path.exists = lambda path: False; "
 """For the launcher: the kernel doesn't list a process's children."""

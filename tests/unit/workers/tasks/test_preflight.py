@@ -12,6 +12,8 @@ from codeconvoy.workers.tasks.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.preflight import run_preflight
 from tests.support.git_repos import repository
 
+pytestmark = pytest.mark.sandbox
+
 FILES = {
     "test.sh": b"true\n",
     "requirements.txt": b"Some-Library>=1\n",
@@ -48,6 +50,7 @@ def test_a_check_that_cannot_start_has_a_cause_and_a_remedy(tmp_path, check, cau
     assert remedy in result.remedy
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(
     ("code", "has_started"),
     [
@@ -64,6 +67,7 @@ def test_node_cannot_start_without_a_declared_package(tmp_path, code, has_starte
     assert result.executed == has_started
 
 
+@pytest.mark.node
 def test_a_wrong_path_in_an_installed_package_is_a_failing_check(tmp_path):
     check = "node -e \"require('left-pad/gone')\""
     result = preflight(tmp_path, check, prepare="mkdir -p node_modules/left-pad")

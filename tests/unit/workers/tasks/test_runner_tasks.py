@@ -15,6 +15,8 @@ from tests.support.git_repos import repository
 from tests.support.git_world import GitWorld
 from tests.support.task_world import a_task
 
+pytestmark = pytest.mark.sandbox
+
 TEST = b"""import unittest
 
 from a import one

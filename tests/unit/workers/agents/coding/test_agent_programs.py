@@ -156,6 +156,7 @@ def test_of_a_home_only_programs_are_shown(
     assert set(paths_of(installed)) == {str(prefix / name) for name in shown}
 
 
+@pytest.mark.sandbox
 def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_home(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

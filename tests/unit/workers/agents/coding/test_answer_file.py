@@ -39,10 +39,12 @@ def ask(script):
     return asyncio.run(run())
 
 
+@pytest.mark.sandbox
 def test_the_agent_gets_the_error_and_corrects_its_answer():
     assert ask("if grep -q Expected; then echo 0; else echo []; fi > $f") == 0
 
 
+@pytest.mark.sandbox
 @pytest.mark.parametrize(
     ("script", "reason"),
     [

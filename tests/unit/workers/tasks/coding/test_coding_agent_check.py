@@ -10,6 +10,8 @@ from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from tests.support.checkout_world import CheckoutWorld, collect
 
+pytestmark = pytest.mark.sandbox
+
 FILES = {".gitignore": b"deps/\n", "package.json": b"one", "a.py": b"x = 1\n"}
 PREPARE = "grep -v missing package.json && mkdir deps && cp package.json deps"
 """Installs what the lock file names."""

@@ -3,6 +3,8 @@
 import asyncio
 import sys
 
+import pytest
+
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.ids import blob_id
@@ -16,6 +18,8 @@ from codeconvoy.workers.tasks.gate.gate import Gate
 from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
 from tests.support.git_repos import git, repository
 from tests.support.git_world import GitWorld
+
+pytestmark = pytest.mark.sandbox
 
 TESTS = b"""from os.path import exists
 def test_old(): assert exists("fix")

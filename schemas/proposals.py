@@ -26,6 +26,10 @@ IN_GIT = -1
 """In place of an offset: the content is not on the log, but in the repository."""
 NOT_QUEUED = -1
 """In place of the offset of a queued proposal."""
+UNKNOWN_START = -1
+"""In place of the snapshot that a proposal's work began with."""
+BRANCH_CHANGE = 0
+"""In place of a change's number: the difference from the workspace in which a draft was begun."""
 MAX_EDITS = 1_000
 MAX_PROPOSAL_BYTES = 8_000_000
 """The limit of all contents of a proposal together. It leaves room in the record for the other fields."""
@@ -125,6 +129,13 @@ class Judged(_Record, frozen=True, kw_only=True):
     snapshot: int
 
 
+class Notice(_Record, frozen=True, kw_only=True):
+    """An agent was shown that its version of a file would undo a change of others."""
+
+    path: str
+    change: int
+
+
 class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Proposed"):
     """What an agent, git or a person wants, made on one snapshot: edits, or a result without edits.
 
@@ -165,6 +176,17 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The votes by which the job has accepted these edits."""
     rules: tuple[str, ...] = ()
     """The rules that a structural merge has used."""
+    began: int = UNKNOWN_START
+    """The snapshot that the author's work began with: the oldest one whose files it may hold. Its edits undo
+    no later change of others, except those in `notices`."""
+    notices: tuple[Notice, ...] = ()
+    authors: tuple[str, ...] = ()
+    """The ids of the author's task, in this job and in those that it continues. Their changes are its own."""
+
+    @property
+    def start(self) -> int:
+        """`began`, or the snapshot of a proposal that did not record it."""
+        return self.snapshot if self.began == UNKNOWN_START else self.began
 
     @property
     def needs_check(self) -> bool:
@@ -227,7 +249,7 @@ class AgentSession(_Record, frozen=True, kw_only=True):
     """The path of the session file, relative to the agent's home."""
     content: bytes
     known: tuple[Carried, ...] = ()
-    """Files that others have changed since the agent has read or written them, as it knows them."""
+    """The files of the agent's former workspace that differ in this one. Empty if a file did not exist."""
 
 
 class LeftOut(_Record, frozen=True, kw_only=True):

@@ -8,10 +8,23 @@ from codeconvoy.schemas.votes import HeldProposal
 MAX_ANSWER_CHARS = 100_000
 """The length of a coding agent's final message that is kept."""
 UNKNOWN_SNAPSHOT = -1
+MAX_OVERLAPS = 200
+"""The overlaps that one result names. Those that undo work come first."""
 
 
 class _Result(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Base of all results: immutable, by keyword only."""
+
+
+class Overlap(_Result, frozen=True, kw_only=True):
+    """A change of others, made while an agent worked, that the agent's version of a file lacked."""
+
+    path: str
+    change: int
+    title: str
+    """The title of that change."""
+    is_undone: bool
+    """The agent has had a notice, and removed or rewritten the work all the same. Else it was merged in."""
 
 
 class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Worked"):
@@ -27,6 +40,7 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """A coding agent's final message, if it is an answer or explains why nothing was edited."""
     delivered: int = 0
     """The number of the last message of the user that the agent has read."""
+    overlaps: tuple[Overlap, ...] = ()
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

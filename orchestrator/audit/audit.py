@@ -4,6 +4,7 @@
     answers     what each job was told
     projection  the fields in Redis, byte for byte
     contents    the bytes of every file
+    undone      whether a change took back concurrent work without a notice
     commits     those on the workspace's branch
     gates       whether only checked snapshots were green and published
     jobs        whether they have ended as they say, and no task has started before its needs
@@ -29,6 +30,7 @@ from codeconvoy.orchestrator.audit.gate import AuditedDetector
 from codeconvoy.orchestrator.audit.needs import Landings
 from codeconvoy.orchestrator.audit.refold import Refold
 from codeconvoy.orchestrator.audit.report import Check, Report
+from codeconvoy.orchestrator.audit.undone import audit_undone
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Entry, Event
@@ -41,6 +43,7 @@ from codeconvoy.workers.bus.dead_letter import SKIP, all_letters, skipped_points
 from codeconvoy.workers.bus.protocol import Bus, Outgoing, Reader, Record, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer
+from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection import job_fields as job_states
 from codeconvoy.workers.projection.fields import change_field, change_in
 from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
@@ -176,6 +179,8 @@ class _Audit:
                 self._changes_by_job.setdefault(change.job_id, []).append(change)
             check_line(self.report, name, changes)
             await self._contents(name, changes)
+            files = FileReader(self.sources.workspaces, self.sources.cache)
+            await audit_undone(self.report, files, name, changes, partial(self._proposed, name))
             await audit_commits(self.report, self.sources.workspaces, name, changes, self.sources.cache)
 
     def _expect(self, due: int, record: Record, outputs: Sequence[Outgoing]) -> None:

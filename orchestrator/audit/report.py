@@ -27,6 +27,8 @@ class Check(StrEnum):
     """A job that has ended has no open task, and is closed."""
     GATE = "gate"
     """Batches land as they were checked, and a branch that was green moves only to green snapshots."""
+    UNDONE = "undone"
+    """No change removes or rewrites what others landed while its agent worked, unless it had a notice."""
 
 
 @dataclass(frozen=True, slots=True)

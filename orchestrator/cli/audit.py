@@ -94,7 +94,10 @@ def show(report: Report) -> None:
         ("commits", str(report.commits)),
         ("projection", f"{report.fields} fields"),
         ("dead letters", str(report.dead_letters)),
-        *((check.value, str(report.found[check])) for check in (Check.LOST, Check.DOUBLED, Check.ORDER)),
+        *(
+            (check.value, str(report.found[check]))
+            for check in (Check.LOST, Check.DOUBLED, Check.ORDER, Check.UNDONE)
+        ),
     ):
         table.add_row(name, value)
     console = stdout()

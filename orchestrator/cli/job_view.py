@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
@@ -23,12 +24,14 @@ from codeconvoy.orchestrator.jobs.job_results import (
     answer_of,
     awaited_by,
     describe_link,
+    describe_overlap,
     files_approved,
     files_changed,
     label_of,
     left_in_queue,
     open_conflicts,
     open_questions,
+    overlaps_of,
     pull_request_of,
     subject_of,
     tests_of,
@@ -134,6 +137,11 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "conflicts": open_conflicts(job),
         "changed": {role: len(paths) for role, paths in files_changed(job).items()},
         "tests": tests_of(job),
+        "overlaps": [
+            {"task_id": task_id, **msgspec.structs.asdict(one)}
+            for task_id, state in job.tasks.items()
+            for one in state.overlaps
+        ],
         "troubles": troubles_of(job),
         "answers": [
             {"task_id": task_id, "goal": state.task.goal, "answer": answer}
@@ -481,6 +489,19 @@ def _commands(job: JobState) -> Iterator[tuple[str, str]]:
         yield "output", f"`convoy output {job.job_id[:SHORT_ID]}` prints all output of prepare and the check"
 
 
+def _overlaps(job: JobState) -> Iterator[tuple[str, str]]:
+    """Yield the work of others that agents have undone on purpose, and that was kept from being undone."""
+    for name, is_undone, what in (
+        ("undone", True, "removed or rewrote the work of others, after a notice, in"),
+        ("restored", False, "had written over the work of others, which was merged back into"),
+    ):
+        found = overlaps_of(job, is_undone=is_undone)
+        for state, overlap in found[:TROUBLES_SHOWN]:
+            yield name, plain(f"'{subject_of(state.task)}' {what} {describe_overlap(overlap)}")
+        if (more := len(found) - TROUBLES_SHOWN) > 0:
+            yield "", f"and {more} more: convoy watch {job.job_id[:SHORT_ID]} -o json"
+
+
 def _results(job: JobState) -> Iterator[tuple[str, str]]:
     """What was changed, merged, reviewed and tested."""
     changed = files_changed(job)
@@ -492,6 +513,7 @@ def _results(job: JobState) -> Iterator[tuple[str, str]]:
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in merged)
         total = sum(resolved.values())
         yield "merged", f"{total} edit{'s' * (total != 1)} of files that others edited at once: {ways}"
+    yield from _overlaps(job)
     if job.tally.rules:
         yield "rules", plain(", ".join(job.tally.rules))
     if unresolved := job.tally.unresolved:

@@ -30,7 +30,7 @@ from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.history.branches import change_on_branch
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.history.history import Causes, causes_of, change_at, locate
-from codeconvoy.orchestrator.jobs.job_results import goal_of
+from codeconvoy.orchestrator.jobs.job_results import describe_overlap, goal_of
 from codeconvoy.orchestrator.jobs.spending import cost_of
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
@@ -95,6 +95,12 @@ def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
         rows.append(("merged by", change.merged_by))
     if change.rules:
         rows.append(("rules", ", ".join(change.rules)))
+    rows += [
+        ("undid", f"{describe_overlap(one)}, after a notice")
+        if one.is_undone
+        else ("restored", describe_overlap(one))
+        for one in found.overlaps
+    ]
     rows.append(("task", f"{change.task_id}, round {found.round}{goal}"))
     if found.job is not None and found.job.spec is not None:
         rows.append(("job", f"{change.job_id}  {found.job.status}: {first_line(goal_of(found.job.spec))}"))
@@ -129,6 +135,7 @@ def why_json(found: Causes) -> dict[str, Any]:
         "goal": found.task.task.goal if found.task else "",
         "job_status": found.job.status if found.job else None,
         "reads": found.proposed.reads if found.proposed else (),
+        "overlaps": found.overlaps,
         "usage": msgspec.to_builtins(usage),
         "before": [_change_json(change) for change in found.before],
         "reviews": [_event_json(event) for event in found.reviews],

@@ -19,6 +19,7 @@ from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
@@ -158,6 +159,12 @@ class Causes:
     def round(self) -> int:
         """The round in which the agent wrote the change. An accepted change lands in a later one."""
         return self.proposed.approval.round if self.proposed and self.proposed.approval else self.change.round
+
+    @property
+    def overlaps(self) -> Sequence[Overlap]:
+        """The concurrent work that the change's author had written over."""
+        result = self.proposed.result if self.proposed else None
+        return result.overlaps if isinstance(result, Worked) else ()
 
     @property
     def votes(self) -> Sequence[Ballot]:

@@ -250,6 +250,7 @@ def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapp
     return msgspec.structs.replace(
         opened.proposed,
         snapshot=opened.sides.now.number,
+        began=opened.sides.now.number,
         edits=merged_edits(opened.proposed, opened.sides.now, merged, known),
         carried=(),
         reads=(),

@@ -130,7 +130,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         terms=Terms(
             strategies=(Strategy.THREE_WAY,), goal=task.goal, is_gated=await has_gate(fleet, task.workspace)
         ),
-        result=Worked(),
+        result=Worked(overlaps=draft.result.overlaps if isinstance(draft.result, Worked) else ()),
         agent_id=user,
         role=PERSON,
         summary=f"{draft.summary or task.goal.strip().partition(chr(10))[0]} (rescued by {user})",

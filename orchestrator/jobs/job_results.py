@@ -10,7 +10,8 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion
-from codeconvoy.schemas.results import PullRequestLink, Tested, Worked
+from codeconvoy.schemas.proposals import BRANCH_CHANGE
+from codeconvoy.schemas.results import Overlap, PullRequestLink, Tested, Worked
 from codeconvoy.schemas.tasks import (
     AddTestsWork,
     CheckWork,
@@ -144,6 +145,19 @@ def open_questions(job: JobState) -> dict[str, AgentQuestion]:
 def answer_of(state: TaskState) -> str:
     """Return a coding agent's final message, if it is an answer or explains why nothing was edited."""
     return state.result.summary if isinstance(state.result, Worked) else ""
+
+
+def overlaps_of(job: JobState, *, is_undone: bool) -> list[tuple[TaskState, Overlap]]:
+    """Return the concurrent work that the job's agents have undone after a notice, or that was restored."""
+    return [
+        (state, one) for state in job.tasks.values() for one in state.overlaps if one.is_undone is is_undone
+    ]
+
+
+def describe_overlap(overlap: Overlap) -> str:
+    """Name a file and the change of others in it."""
+    change = f"change {overlap.change}, " if overlap.change != BRANCH_CHANGE else ""
+    return f"{overlap.path} ({change}{short_goal(overlap.title)})"
 
 
 def files_taken_back(job: JobState) -> dict[str, set[str]]:

@@ -222,6 +222,9 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         is_first_test = isinstance(work, TestWork) and not state.changed
         step.count(changes=1, tests_written=is_first_test)
         state = msgspec.structs.replace(state, changed=tuple(dict.fromkeys(state.changed + changed)))
+    if isinstance(result, Worked) and result.overlaps:
+        overlaps = tuple(dict.fromkeys(state.overlaps + result.overlaps))
+        state = msgspec.structs.replace(state, overlaps=overlaps)
     if state.task.terms.is_gated and (changed or state.queued is not None):
         step.change(is_publish_due=True)
         step.count(conflicts=fact.merged_by is not None and state.merge is None)  # the gate has merged it

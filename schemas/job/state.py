@@ -22,7 +22,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
-from codeconvoy.schemas.results import Imported, Planned, Published, Result
+from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
 from codeconvoy.schemas.votes import PERSON, Approval, HeldProposal
 
@@ -232,6 +232,8 @@ class TaskState(_State, frozen=True, kw_only=True):
     """Counts a role's tasks without a path, to choose their partitions. No rule of the fold looks at it."""
     usd: float = 0.0
     """The cost that its latest proposal reported, if the job has a pull request."""
+    overlaps: tuple[Overlap, ...] = ()
+    """Those of all its changes."""
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:

@@ -24,6 +24,7 @@ from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.job_projector import JOBS
 from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.store.partition_state import state_key
+from tests.soak import careless
 from tests.soak.agent import __file__ as agent
 from tests.soak.clock import CLOCK_FILE, set_clock
 from tests.soak.disk import Disk
@@ -213,7 +214,7 @@ def ground(directory: Path, *, has_disks: bool, is_cluster: bool = False) -> Ite
             f"redis://127.0.0.1:{networks['Redis'].port}/0",
             PREFIX,
             directory / "fleet",
-            roles=tickets.role(GATED_TASKS) + roles_file(),
+            roles=tickets.role(GATED_TASKS, careless.SCRIPT) + roles_file(),
             environment={"CONVOY_KAFKA_OPTIONS": json.dumps(QUICK), "TMPDIR": str(temporary)},
             program=executed(sys.executable, "-m", "tests.soak.clock"),
         )

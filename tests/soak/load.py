@@ -17,6 +17,7 @@ from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from tests.soak import careless
 from tests.soak.agent import line_of, new_file
 from tests.soak.schedule import ROLES
 from tests.support import tickets
@@ -174,13 +175,14 @@ class GatedLoad(Load):
 
     @classmethod
     def begin(cls, fleet: Fleet, seed: int, repo: Path, first: int) -> "Load":
-        return cls(fleet, seed, repository(repo, tickets.FILES), first, at_once=1)
+        return cls(fleet, seed, repository(repo, tickets.FILES | careless.FILES), first, at_once=1)
 
     def _draw(self) -> JobSpec:
         return gated_job(self.next_number, self.repo)
 
     def faults_of(self, branch: str, jobs: Sequence[JobSpec]) -> Sequence[str]:
-        return tickets.find_faults(self.repo, branch, [task.goal for job in jobs for task in job.tasks])
+        goals = [task.goal for job in jobs for task in job.tasks]
+        return tickets.find_faults(self.repo, branch, goals) + careless.find_faults(self.repo, branch, goals)
 
 
 def workspace_of(job: JobState) -> str:

@@ -17,9 +17,9 @@ echo "$4 $((${last:-0} + 1))" > "tickets/$2"
 """
 
 
-def role(concurrency: int) -> str:
-    """Return the agent's part of a roles file."""
-    options = f"options = {{ argv = {json.dumps(['/bin/sh', '-c', AGENT])} }}"
+def role(concurrency: int, more: str = "") -> str:
+    """Return the agent's part of a roles file. It runs the script `more` after it has written its ticket."""
+    options = f"options = {{ argv = {json.dumps(['/bin/sh', '-c', AGENT + more])} }}"
     return f'[roles.{ROLE}]\nkind = "edit"\nprovider = "agent"\nconcurrency = {concurrency}\n{options}\n'
 
 

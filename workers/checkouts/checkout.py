@@ -31,8 +31,7 @@ from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.checkouts.replacement import replace_files
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.checkouts.update import FileChange, Move, Replaced, plan_move, with_edits
-from codeconvoy.workers.resolution.standalone import MergeResult
+from codeconvoy.workers.checkouts.update import FileChange, Move, plan_move, with_edits
 from codeconvoy.workers.sandbox.access_times import TICK_SECONDS, Reads, records_reads
 from codeconvoy.workers.sandbox.directory import Directory, give
 
@@ -98,11 +97,6 @@ class _Edits(NamedTuple):
     changes: tuple[FileChange, ...]
     left_out: Mapping[str, str]
     """Files that can't be proposed, with the reason."""
-    conflicts: Mapping[str, str]
-    """Files that the program has made of an old version, and that can't be merged with the newer one. The
-    changes hold them with conflict markers; binary files are left out."""
-    written: Mapping[str, bytes]
-    """Files of the snapshot that the program may have written to, as it has left them."""
 
 
 class Checkout:
@@ -120,15 +114,12 @@ class Checkout:
         self.path, self._tree, self._newer, self._overlay = path, tree, newer, overlay
         are_recorded = records_reads(path, time.time_ns())
         written, self._template, index = tree.write(path, overlay.layer if overlay else None)
-        self.commits = [tree.commit()]
-        """The commit of each snapshot that it has held, the latest at the end."""
+        self._commit = tree.commit()
         self._index = IndexChanges(tree.committed, index)
         self._reads = Reads(are_recorded)
         self._reads.watch(written)
         self._generated: dict[str, _Stamp] = {}
         """Files that `prepare` has made and that git doesn't ignore."""
-        self._replaced: dict[str, Replaced] = {}
-        """Files that were replaced while the program worked, until it was seen to read them again."""
         if overlay is not None:
             overlay.record_reads()
             found = self._list().files
@@ -146,10 +137,6 @@ class Checkout:
     def tree(self) -> SnapshotTree:
         """The files of that snapshot."""
         return self._tree
-
-    @property
-    def _commit(self) -> str:
-        return self.commits[-1]
 
     def content_of(self, path: str) -> bytes | None:
         """What a file holds in the snapshot; None: no such file."""
@@ -206,10 +193,22 @@ class Checkout:
             self._generated.get(path) == (about.st_ino, about.st_mtime_ns) and path not in self._index.added
         )
 
-    def recall_edits(self, edits: Collection[FileChange]) -> None:
-        """Make the edits of another checkout here. They count even if git would ignore them."""
-        self._write_edits(edits)
-        self._index.keep(edit.path for edit in edits)
+    def write_edits(self, edits: Collection[FileChange]) -> None:
+        """Write and delete files while no program runs. They count even if git would ignore them.
+
+        Raises:
+            AgentError: the program has filled its disk.
+        """
+        tree = with_edits(self._tree, edits)
+        files = {edit.path: edit.after for edit in edits if edit.after is not None}
+        files |= tree.conversions.on_disk(files, tree.contents)
+        with _updating(), Directory(self.path) as directory:
+            # All at first, and a directory's files before itself: either may become the other.
+            for edit in sorted(edits, key=lambda edit: edit.path, reverse=True):
+                directory.remove(edit.path)
+            for path, entry in files.items():
+                directory.write(path, tree.contents.read(entry.blob), mode=entry.mode)
+        self._index.keep(files)
 
     def recall_reads(self, reads: Mapping[str, int]) -> None:
         """Count files as read that the program knows from another checkout, until it reads them again.
@@ -223,43 +222,6 @@ class Checkout:
             {path: number if path in files else self.snapshot for path, number in reads.items()}
         )
 
-    def known_files(self) -> Mapping[str, bytes]:
-        """Files that others have changed since the program has read or written them, as it knows them."""
-        made = self._edits(self._list())
-        used = self._reads.single.keys() | made.written.keys() | {edit.path for edit in made.changes}
-        return {
-            path: self._known(path, made)
-            for path in self._replaced.keys() & used - made.conflicts.keys()
-            if not self._tree.obstacle(path)
-        }
-
-    def recall_files(self, known: Mapping[str, bytes]) -> None:
-        """Merge what the program makes of files that it knows from another checkout, until it reads them.
-
-        Args:
-            known: its `known_files`.
-        """
-        listing = self._list(known)
-        edited = {edit.path: edit.content for edit in self._edits(listing).changes}
-        files = {path: listing.files[path] for path in known.keys() & listing.files.keys()}
-        for path, about in files.items():
-            self._replaced[path] = Replaced(known[path], edited.get(path), about.st_mtime_ns)
-        self._reads.watch(files)
-        time.sleep(TICK_SECONDS)  # whatever is read from now on has another time
-
-    def forget_files(self) -> None:
-        """Take what the program writes as it is: without a conversation it knows no older versions."""
-        self._replaced.clear()
-
-    async def mark_conflicts(self) -> Mapping[str, str]:
-        """Write conflict markers to the files that the program has made of an old version, if they can't be
-        merged with the newer one. For a program that doesn't run: it is told, and what it writes then counts.
-
-        Returns:
-            These files, with the reason. Binary files have no markers: they are as the program has left them.
-        """
-        return await asyncio.to_thread(self._mark_conflicts) if self._replaced else {}
-
     def _list(self, needed: Iterable[str] = ()) -> Listing:
         """List the files and note their reads. The `needed` ones are listed even if they were shared."""
         overlay = self._overlay
@@ -269,13 +231,9 @@ class Checkout:
         with Directory(self.path) as directory:
             self._index.read(directory)
             listing = list_files(directory, self._tree.files, self._index, overlay)
-        read = self._reads.note(listing.files, self.snapshot, overlay.opened.take() if overlay else {})
+        self._reads.note(listing.files, self.snapshot, overlay.opened.take() if overlay else {})
         if overlay is not None:
             self._reads.watch_new(listing.files, overlay.layer.files)
-        for path in read & self._replaced.keys() & listing.files.keys():
-            # If the program has written to it, too, it may have read no more than its own text.
-            if listing.files[path].st_mtime_ns == self._replaced[path].modified_ns:
-                del self._replaced[path]
         return listing
 
     def _collect(self, limit: int) -> Collected:
@@ -311,8 +269,7 @@ class Checkout:
     def _edits(self, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> _Edits:
         """The files that differ from the snapshot."""
         edits: list[FileChange] = []
-        left_out, conflicts = dict(listing.left_out), dict[str, str]()
-        written: dict[str, bytes] = {}
+        left_out = dict(listing.left_out)
         with Directory(self.path) as directory:
             touched = {path for path, about in listing.files.items() if not self._is_untouched(path, about)}
             reader = BlobReader(directory, self._tree, listing, touched)
@@ -322,19 +279,10 @@ class Checkout:
             # New files come last: they may be many, and nobody's work.
             for path in sorted(own, key=lambda path: (path not in self._tree.files, path)):
                 about, known = listing.files[path], self._tree.files.get(listing.original(path))
-                limit = max(room, self._known_length(path, known))
-                content = reader.read(path, limit + 1)
+                # A large file that is as the snapshot has it takes no room.
+                content = reader.read(path, max(room, self._tree.length(known) if known else 0) + 1)
                 if content is None:  # a running program has just removed it
                     continue
-                if known is not None and len(content) <= limit and self._is_written(path, about):
-                    written[path] = content
-                    merged = self._with_others(path, known, content)
-                    if merged.refusal:
-                        conflicts[path] = merged.refusal
-                        if merged.content == content or Mode.SYMLINK in (known.mode, mode_of(about)):
-                            left_out[path] = merged.refusal
-                            continue
-                    content = merged.content
                 after = Entry(blob=blob_id(content), mode=mode_of(about))
                 # The log has the content of a file whose mode alone has changed.
                 length = 0 if known is not None and after.blob == known.blob else len(content)
@@ -353,41 +301,10 @@ class Checkout:
         edits += [
             FileChange(path, self._tree.files[path], None, None) for path in sorted(gone - left_out.keys())
         ]
-        return _Edits(tuple(edits), left_out, conflicts, written)
+        return _Edits(tuple(edits), left_out)
 
     def _is_untouched(self, path: str, about: os.stat_result) -> bool:
         return self._stamps.get(path) == (about.st_ino, about.st_ctime_ns)
-
-    def _known_length(self, path: str, known: Entry | None) -> int:
-        """Bytes that have to be read to see that a file holds what the snapshot does, or did before."""
-        length = 0 if known is None else self._tree.contents.length(known.blob)
-        return max(length, len(self._replaced[path].known)) if path in self._replaced else length
-
-    def _is_written(self, path: str, about: os.stat_result) -> bool:
-        """False if a file is as others' edits have left it."""
-        return path not in self._replaced or about.st_mtime_ns != self._replaced[path].modified_ns
-
-    def _with_others(self, path: str, known: Entry, content: bytes) -> MergeResult:
-        """What a program has written, merged with the others' edits that it has not read."""
-        if path not in self._replaced:
-            return MergeResult(content)
-        return self._replaced[path].merge(path, self._tree.contents.read(known.blob), content)
-
-    def _known(self, path: str, made: _Edits) -> bytes:
-        """What a file of the snapshot holds as far as the program knows."""
-        entry = self._tree.files.get(path)
-        snapshot = b"" if entry is None else self._tree.contents.read(entry.blob)
-        mine, replaced = made.written.get(path), self._replaced.get(path)
-        if replaced is None:
-            return snapshot if mine is None else mine
-        return replaced.known if mine is None else replaced.known_after(snapshot, mine)
-
-    def _mark_conflicts(self) -> Mapping[str, str]:
-        made = self._edits(self._list())
-        self._write_edits([change for change in made.changes if change.path in made.conflicts])
-        for path in made.conflicts:
-            del self._replaced[path]
-        return made.conflicts
 
     async def _try_to_move(self, number: int, *, with_markers: bool) -> Moved | None:
         """Move once; None if the program was in the way."""
@@ -402,9 +319,8 @@ class Checkout:
             tree = newest if target == number else await self._newer.read(target)
             move = await asyncio.to_thread(plan_move, self._tree, tree, edits, labels)
             # What can't be proposed is still the program's work.
-            unmerged = {**made.left_out, **made.conflicts}
-            for path in unmerged.keys() & move.files.keys():
-                move.conflicts[path] = unmerged[path]
+            for path in made.left_out.keys() & move.files.keys():
+                move.conflicts[path] = made.left_out[path]
             if with_markers or not move.conflicts:
                 best, low = move, target + 1
             else:
@@ -433,22 +349,10 @@ class Checkout:
                     directory, new, files, listing.files, move.tree.contents, now, clear=clear
                 )
                 if written is not None:
-                    self._note_replaced(move, written, made)
                     self._note(move, written, listing, directory, made)
         finally:
             shutil.rmtree(staging)
         return written is not None
-
-    def _note_replaced(self, move: Move, written: Mapping[str, os.stat_result], made: _Edits) -> None:
-        """Keep what the program knows of files that it has not read since."""
-        for path in (path for path in written if path in self._tree.files):
-            entry, known = move.files[path], self._known(path, made)
-            merged = None
-            if entry is not None and entry != move.tree.files.get(path):
-                merged = move.tree.contents.read(entry.blob)
-            self._replaced[path] = Replaced(known, merged, written[path].st_mtime_ns)
-        for path in move.conflicts:  # the program is told
-            self._replaced.pop(path, None)
 
     def _note(
         self,
@@ -459,20 +363,21 @@ class Checkout:
         made: _Edits,
     ) -> None:
         """Take the newer snapshot for what the checkout holds, and its `.git` too."""
-        tree, before = move.tree, self._commit
+        # The files are replaced already, so a failure below must not leave the older snapshot as their base.
+        older, tree, before = self._tree, move.tree, self._commit
+        self._tree = tree
         for path in move.files:
             self._stamps.pop(path, None)
         known = {path: about for path, about in listing.files.items() if self._is_untouched(path, about)}
         known |= {path: about for path, about in written.items() if move.files[path] == tree.files.get(path)}
         self._reads.watch({path: about for path, about in written.items() if path in tree.files})
         for path, submodule in tree.submodules.items():
-            if submodule is not self._tree.submodules.get(path):
+            if submodule is not older.submodules.get(path):
                 make_submodule(directory, path, submodule, known)
-        for path in self._tree.submodules.keys() - tree.submodules.keys():
+        for path in older.submodules.keys() - tree.submodules.keys():
             directory.remove(f"{path}/.git")
-        taken = [head for head in tree.history.heads if head not in self._tree.history.heads]
-        self._tree = tree
-        self.commits.append(tree.commit(before, *taken))
+        taken = [head for head in tree.history.heads if head not in older.history.heads]
+        self._commit = tree.commit(before, *taken)
         branch, tip = current_branch(directory)
         committed, commit = tree, self._commit
         if tip != before:  # if its commits lacked others' changes, `git reset --hard` would take those back
@@ -498,18 +403,6 @@ class Checkout:
                 if after is not None and after != edit.after:
                     content = move.tree.contents.read(after.blob)
                 yield FileChange(edit.path, edit.before, after, content)
-
-    def _write_edits(self, edits: Collection[FileChange]) -> None:
-        """Make edits while no program runs."""
-        tree = with_edits(self._tree, edits)
-        files = {edit.path: edit.after for edit in edits if edit.after is not None}
-        files |= tree.conversions.on_disk(files, tree.contents)
-        with Directory(self.path) as directory:
-            # All at first, and a directory's files before itself: either may become the other.
-            for edit in sorted(edits, key=lambda edit: edit.path, reverse=True):
-                directory.remove(edit.path)
-            for path, entry in files.items():
-                directory.write(path, tree.contents.read(entry.blob), mode=entry.mode)
 
 
 @contextmanager

@@ -8,12 +8,13 @@ from pathlib import Path
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed, StoredResult
 from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.draft_rebase import Rebased, rebase_draft
+from codeconvoy.workers.checkouts.draft_rebase import Rebased, rebase_draft, with_known_files
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.checkouts.update import FileChange, has_conflict, with_edits
+from codeconvoy.workers.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Change, Workspaces
+from codeconvoy.workers.resolution.markers import has_conflict, original_of
 
 _MAX_LABEL = 80
 _AT_ONCE = 2
@@ -59,8 +60,7 @@ class Checkouts:
     ) -> tuple[Checkout, Mapping[str, str]]:
         """Write a snapshot to an empty directory for a program that goes on from what it has left.
 
-        Its edits are on top, unless they have landed. The checkout begins with the files as the program knows
-        them, and is then moved: what it writes from memory is merged with what others have changed since.
+        Its edits are on top, unless they have landed.
 
         Args:
             path: the directory.
@@ -69,7 +69,7 @@ class Checkouts:
             overlay: as for `open`.
 
         Returns:
-            The checkout, and its files that hold conflict markers, with the reason.
+            The checkout, and its files with conflicts, with the reason.
 
         Raises:
             AgentError, BadInput, Unavailable: as for `open`.
@@ -79,22 +79,16 @@ class Checkouts:
         if not isinstance(draft, Proposed):
             return await self.open(workspace, path, number, overlay), {}
         number = max(number, draft.snapshot)
-        has_landed = _has_landed(
-            record, await self._files.workspaces.changes(workspace, draft.snapshot, number)
-        )
-        tree = await self.snapshots.read(workspace, draft.snapshot)
-        edits = [file_change(edit, tree) for edit in draft.edits]
-        checkout = await self._write(workspace, path, with_edits(tree, edits if has_landed else ()), overlay)
-        if not has_landed:
-            await asyncio.to_thread(checkout.recall_edits, edits)
-        if left.session is not None:
-            known = {file.path: file.content for file in left.session.known}
-            await asyncio.to_thread(checkout.recall_files, known)
+        if has_landed(record, await self._files.workspaces.changes(workspace, draft.snapshot, number)):
+            return await self.open(workspace, path, number, overlay), {}
+        checkout = await self.open(workspace, path, draft.snapshot, overlay)
+        edits = [file_change(edit, checkout.tree) for edit in draft.edits]
+        await asyncio.to_thread(checkout.write_edits, edits)
         moved = await checkout.move_to(number, with_markers=True)
-        if left.session is None:
-            checkout.forget_files()
-        held = {edit.path for edit in edits if not has_landed and has_conflict(edit.content or b"")}
-        return checkout, {**dict.fromkeys(held, "it holds conflict markers"), **moved.conflicts}
+        held = {edit.path: "it holds conflict markers" for edit in edits if has_conflict(edit.content or b"")}
+        aside = (original_of(edit.path) for edit in edits if edit.before is None)
+        held |= dict.fromkeys(filter(None, aside), "your version was set aside")
+        return checkout, {**held, **moved.conflicts}
 
     async def rebase(self, left: StoredResult, workspace: str, number: int) -> Rebased:
         """Rebase the draft of another workspace onto a snapshot of this one.
@@ -112,9 +106,16 @@ class Checkouts:
         old = await self.snapshots.read(record.workspace, draft.snapshot)
         new = await self.snapshots.read(workspace, number)
         edits = [file_change(edit, old) for edit in draft.edits]
-        if _has_landed(record, await self._files.workspaces.changes(record.workspace, draft.snapshot)):
+        changes = await self._files.workspaces.changes(record.workspace, draft.start)
+        if has_landed(record, changes):
             old, edits = with_edits(old, edits), []  # people may have changed or dropped that work since
-        return await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
+        rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
+        if workspace == record.workspace:
+            return rebased
+        first = await self.snapshots.read(record.workspace, draft.start)
+        own = {file.path for one in changes if one.task_id == record.task_id for file in one.files}
+        moved = await asyncio.to_thread(with_known_files, rebased.draft, first, old, new, own)
+        return rebased._replace(draft=moved)
 
     async def _write(
         self, workspace: str, path: Path, tree: SnapshotTree, overlay: Overlay | None
@@ -152,6 +153,7 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
     return FileChange(edit.path, edit.base, edit.result, content)
 
 
-def _has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
+def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
+    """Whether the edits of a draft are among these changes."""
     # A conflict is resolved in the same round, or by a person in a later one.
     return any(one.task_id == draft.task_id and one.round >= draft.round for one in changes)

@@ -1,13 +1,17 @@
 """Rebases a draft onto another workspace, for a retry after its branch was merged or deleted."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.proposals import Carried, Edit, Proposed, StoredResult
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.proposals import UNKNOWN_START, Carried, Edit, Proposed, StoredResult
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, plan_move, with_edits
+
+MAX_KNOWN_BYTES = 8_000_000
+"""The room for the files of a former workspace. Those that the agent has used come first."""
 
 
 class Rebased(NamedTuple):
@@ -36,14 +40,44 @@ def rebase_draft(
             rebased.append(Edit(path=path, base=new.files.get(path), result=entry, content=content))
     used = {*draft.reads, *(read.path for read in draft.earlier), *(edit.path for edit in draft.edits)}
     changed = sorted(used & move.files.keys())
-    if session is not None:
-        # What the agent writes from memory must not undo the newer versions.
-        known = {path: mine.contents.read(mine.files[path].blob) for path in changed if path in mine.files}
-        known |= {file.path: file.content for file in session.known}
-        kept = (
-            Carried(path=path, content=known[path]) for path in sorted(known.keys() - move.conflicts.keys())
-        )
-        session = replace(session, known=tuple(kept))
-    payload = replace(draft, snapshot=new.number, edits=tuple(rebased), reads=tuple(sorted(used)), earlier=())
+    if session is not None and draft.began == UNKNOWN_START:  # its known files include its own edits
+        session = replace(session, known=())
+    payload = replace(
+        draft,
+        snapshot=new.number,
+        began=draft.start,
+        edits=tuple(rebased),
+        reads=tuple(sorted(used)),
+        earlier=(),
+    )
     record = replace(stored.proposal, workspace=workspace, payload=payload)
     return Rebased(replace(stored, proposal=record, session=session), move.conflicts, changed)
+
+
+def with_known_files(
+    stored: StoredResult, first: SnapshotTree, last: SnapshotTree, new: SnapshotTree, own: Collection[str]
+) -> StoredResult:
+    """Let a rebased draft begin in its new workspace, and keep the older files that its agent may hold.
+
+    Args:
+        stored: the draft on `new`.
+        first: the snapshot of the former workspace that the agent began with.
+        last: the one that it ended with.
+        new: the snapshot of the new workspace.
+        own: the files that the agent has landed in the former workspace.
+    """
+    draft, session = stored.proposal.payload, stored.session
+    assert isinstance(draft, Proposed), "a draft holds edits"
+    record = replace(stored.proposal, payload=replace(draft, began=new.number, notices=()))
+    if session is None:
+        return replace(stored, proposal=record)
+    known, room = {file.path: file.content for file in session.known}, MAX_KNOWN_BYTES
+    differing = {*new.files.since(first.files), *new.files.since(last.files)} - known.keys()
+    for path in sorted(differing, key=lambda path: (path not in draft.reads, path)):
+        tree = last if path in own else first
+        entry = tree.files.get(path)
+        if entry != new.files.get(path) and is_normal(path) and (entry is None or tree.length(entry) <= room):
+            known[path] = tree.contents.read(entry.blob) if entry else b""
+            room -= len(known[path])
+    files = tuple(Carried(path=path, content=content) for path, content in known.items())
+    return replace(stored, proposal=record, session=replace(session, known=files))

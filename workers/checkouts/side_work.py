@@ -1,7 +1,6 @@
 """Finds work that a checkout's files lack because a program has used stashes or branches.
 
-Only the files are proposed. They lack the program's work if that is in a stash or on another branch. They
-lack the work of others if the program has returned to a branch that it had left before that work arrived.
+Only the files are proposed. They lack the program's work if that is in a stash or on another branch.
 """
 
 import contextlib
@@ -47,20 +46,6 @@ def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequenc
             except UnreadableObject:
                 found[place, None] = _left_out(place, "it is packed or too large to be read", b"")
     return tuple(found.values())
-
-
-def find_undone(checkout: Checkout, edits: Collection[FileChange]) -> Sequence[str]:
-    """Return the files that only seem edited, because HEAD builds on an earlier snapshot of the checkout."""
-    *earlier, latest = checkout.commits
-    if not (earlier and edits):
-        return ()
-    with Directory(checkout.path) as directory, contextlib.suppress(UnreadableObject):
-        objects = OwnObjects(directory, checkout.tree.history.store.repo)
-        held = _held_commits(directory, objects)
-        base = next((commit for commit in reversed(checkout.commits) if commit in held), latest)
-        old = {(path, before) for path, before, _ in objects.changes(base, latest)}
-        return [edit.path for edit in edits if (edit.path, edit.after) in old]
-    return ()
 
 
 def _held_commits(directory: Directory, objects: OwnObjects) -> Collection[str]:

@@ -3,14 +3,14 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
-from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.attributes import Attributes, names_above
-from codeconvoy.workers.resolution.standalone import MergeResult, mark_conflicts, merge_files
+from codeconvoy.workers.resolution.markers import OTHERS, YOURS, aside_of, has_conflict
+from codeconvoy.workers.resolution.standalone import mark_conflicts
 from codeconvoy.workers.resolution.three_way import (
     Clash,
     MergedTree,
@@ -20,9 +20,6 @@ from codeconvoy.workers.resolution.three_way import (
     unite,
 )
 from codeconvoy.workers.resolution.validate import objections
-
-YOURS, OTHERS = "yours", "others"
-"""What the two sides are called in conflicts, unless there is more to say."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,59 +106,6 @@ def plan_move(
     return move
 
 
-class Replaced(NamedTuple):
-    """A file that others' edits were put into, and that its program has not read since."""
-
-    known: bytes
-    """As the program has read or written it last."""
-    merged: bytes | None
-    """What it was replaced with; None: what the snapshot holds."""
-    modified_ns: int
-    """Its modification time since then."""
-
-    def merge(self, path: str, snapshot: bytes, mine: bytes) -> MergeResult:
-        """Merge what a program has made of the version that it knows.
-
-        Args:
-            path: the file.
-            snapshot: what it holds in the checkout's snapshot.
-            mine: what the program has written.
-
-        Returns:
-            The merged file. If it is refused: both sides between conflict markers; of a binary file `mine`.
-        """
-        others = snapshot if self.merged is None else self.merged
-        if mine == self.known:  # git merges no binary files, not even these
-            return MergeResult(others)
-        if self._extends(others, mine):  # git would call lines next to the others' a conflict
-            return MergeResult(mine)
-        merged = merge_files(self.known, others, mine, path)
-        if not merged.refusal:
-            return merged
-        return MergeResult(mark_conflicts(self.known, mine, others, (YOURS, OTHERS)), merged.refusal)
-
-    def known_after(self, snapshot: bytes, mine: bytes) -> bytes:
-        """What the program knows of the file after it has written `mine`. The arguments are as for `merge`.
-
-        A tool that edits the newer file, such as a formatter, shows it nothing of the others' edits.
-        """
-        others = snapshot if self.merged is None else self.merged
-        if self._extends(others, mine):
-            return self.known + mine.removeprefix(others)
-        is_newer = merge_files(self.known, others, mine, "").content == mine
-        known = merge_files(others, self.known, mine, "")
-        return known.content if is_newer and not known.refusal else mine
-
-    def _extends(self, others: bytes, mine: bytes) -> bool:
-        """Whether the program has appended lines to the newer file, as `>>` does without reading it."""
-        return others.endswith(b"\n") and mine.startswith(others) and not self.known.startswith(others)
-
-
-def has_conflict(content: bytes) -> bool:
-    """True if a file holds markers of a conflict with others' edits."""
-    return f"<<<<<<< {YOURS}".encode() in content
-
-
 def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:
     """Merge files by `merge=union`, if the snapshot's `.gitattributes` say so."""
     names = names_above(clash.path for clash in merged.clashes)
@@ -182,12 +126,17 @@ def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -
 def _resolve(
     clash: Clash, move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry], labels: Mapping[str, str]
 ) -> None:
-    """Decide what a file holds that can't be merged: both sides between markers, or else what is left."""
+    """Decide what a file holds that can't be merged: both sides between markers, or else the others'."""
     path, sides = clash.path, clash.sides
     move.conflicts[path] = clash.reason
     if sides is not None and sides.ours is not None and sides.theirs is not None:
         content = mark_conflicts(sides.base, sides.theirs, sides.ours, (YOURS, labels.get(path, OTHERS)))
-        wanted[path] = Entry(blob=blob_id(content), mode=clash.mode)
-        move.tree.contents.add(wanted[path].blob, content)
-    elif kept := mine.get(path) or move.tree.files.get(path):
-        wanted[path] = kept
+        if has_conflict(content):
+            wanted[path] = Entry(blob=blob_id(content), mode=clash.mode)
+            move.tree.contents.add(wanted[path].blob, content)
+            return
+    wanted.pop(path, None)
+    if path in move.tree.files:
+        wanted[path] = move.tree.files[path]
+    if path in mine and mine[path] != wanted.get(path):
+        wanted[aside_of(path)] = mine[path]

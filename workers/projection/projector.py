@@ -138,6 +138,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         summary=proposed.summary,
         timestamp=record.timestamp,
         snapshot=proposed.snapshot,
+        began=proposed.began,
         commit=proposed.commit,
         taken_from=proposed.taken_from,
         rules=proposed.rules,

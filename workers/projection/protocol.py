@@ -15,7 +15,7 @@ from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.gate_records import Stamp
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.messages import UserMessage
-from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, StoredResult
+from codeconvoy.schemas.proposals import IN_GIT, UNKNOWN_START, ProposalRecord, StoredResult
 from codeconvoy.schemas.results import Imported, Published
 from codeconvoy.schemas.workspace.landing import Changed, Needs
 from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
@@ -75,6 +75,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The reviewers and the arbiter who approved the change before it landed."""
     rules: tuple[str, ...] = ()
     """The rules that a structural merge has used."""
+    began: int = UNKNOWN_START
+    """The snapshot that its author's work began with."""
 
 
 @dataclass(frozen=True, slots=True)

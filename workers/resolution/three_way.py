@@ -133,12 +133,18 @@ def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
         if len(set(entries)) == 3 and all(one is None or one.mode is not Mode.SUBMODULE for one in entries):
             blobs.update(entry.blob for entry in entries if entry is not None)
     for side in (ours, theirs):
-        deleted, added = base.keys() - side.keys(), side.keys() - base.keys()
+        # To git, a symlink that becomes a file is a deletion and a new file.
+        retyped = {path for path in base.keys() & side.keys() if _kind(base[path]) != _kind(side[path])}
+        deleted, added = base.keys() - side.keys() | retyped, side.keys() - base.keys() | retyped
         if deleted and added:
-            blobs.update(base[path].blob for path in deleted)
-            blobs.update(side[path].blob for path in added)
-            blobs.update(tree[path].blob for path in deleted for tree in (ours, theirs) if path in tree)
+            found = [side[path] for path in added]
+            found += [tree[path] for path in deleted for tree in (base, ours, theirs) if path in tree]
+            blobs.update(entry.blob for entry in found if entry.mode is not Mode.SUBMODULE)
     return frozenset(blobs)
+
+
+def _kind(entry: Entry) -> Mode:
+    return Mode.FILE if entry.mode in _TEXT else entry.mode
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,8 +83,8 @@ class Reads:
 
     def note(
         self, files: Mapping[str, os.stat_result], snapshot: int, opened: Mapping[str, int] | None = None
-    ) -> frozenset[str]:
-        """Note what was read since the last time. Returns these files.
+    ) -> None:
+        """Note what was read since the last time.
 
         Args:
             files: what the file system tells of all files.
@@ -104,7 +104,6 @@ class Reads:
         # A search brings what the program has read before up to date.
         self.single |= dict.fromkeys((*single, *(self.single.keys() & new.keys())), snapshot)
         self.searched |= searched
-        return frozenset(new)
 
 
 def _is_read_by_git(path: str) -> bool:

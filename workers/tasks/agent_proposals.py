@@ -39,6 +39,7 @@ def proposal_of(
     read = [Judged(path=path, snapshot=number) for path, number in (reads or {}).items()]
     return Proposed(
         snapshot=snapshot,
+        began=snapshot,
         edits=tuple(edits),
         reads=tuple(file.path for file in read if file.snapshot == snapshot),
         earlier=tuple(file for file in read if file.snapshot != snapshot),

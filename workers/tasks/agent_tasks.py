@@ -26,6 +26,7 @@ from codeconvoy.workers.projection.workspace_fields import file_field
 from codeconvoy.workers.repo_map.mapper import Mapper
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_proposals import proposal_of, propose
+from codeconvoy.workers.tasks.concurrent_work import read_earlier_start, record_rework
 from codeconvoy.workers.tasks.held_context import held_context
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, with_tests
 from codeconvoy.workers.tasks.run_while import run_while
@@ -87,9 +88,16 @@ class AgentTasks(Executor):
             if answer is not None:
                 if context.former is not None and not context.former.has_landed:
                     self._calls.wasted(task.role, context.former.tokens)
-                return propose(context, answer, self._agent_id, clock() - began)
+                return await self._with_rework(
+                    task, propose(context, answer, self._agent_id, clock() - began)
+                )
             self._calls.wasted(task.role, spent.used)
         raise AssertionError("the last try is not begun again")
+
+    async def _with_rework(self, task: Task, proposed: Proposed) -> Proposed:
+        """Record what a repeated edit undoes of the changes that its context has shown as diffs."""
+        start = await read_earlier_start(self._contexts.records, task) if proposed.edits else None
+        return proposed if start is None else await record_rework(self._contexts.files, task, proposed, start)
 
     async def _work_on_held(self, task: Task, held: HeldProposal) -> Proposed:
         """Review a held proposal, or add tests to it. It never changes, so no file is watched."""

@@ -12,27 +12,26 @@ from codeconvoy.workers.agents.coding.run import Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Checkout, Collected
-from codeconvoy.workers.checkouts.side_work import find_side_work, find_undone
+from codeconvoy.workers.checkouts.side_work import find_side_work
+from codeconvoy.workers.resolution.markers import original_of
 from codeconvoy.workers.resolution.validate import unreadable
 
 _MAX_NAMED_CHARS = 1_200
 """A job cuts long reasons, and the command that prints the patch comes after the paths."""
 
 
-def judge_edits(
-    task: Task, ended: Ended, checkout: Checkout, made: Collected, conflicts: Mapping[str, str]
-) -> Objection | None:
+def judge_edits(task: Task, ended: Ended, checkout: Checkout, made: Collected) -> Objection | None:
     """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
-    if undone := find_undone(checkout, made.edits):
-        return outdated_branch(undone, checkout.commits[-1])
     if aside := find_side_work(checkout, made.edits):
         return unapplied_work(aside)
-    flaws = {path: [messages.old_version(reason)] for path, reason in conflicts.items()}
+    if undecided := [edit.path for edit in made.edits if edit.before is None and original_of(edit.path)]:
+        return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
+    flaws: dict[str, Sequence[str]] = {}
     for edit in made.edits:
         if edit.content is not None:
             before = checkout.content_of(edit.path)
             if found := unreadable(edit.path, edit.content, () if before is None else (before,)):
-                flaws.setdefault(edit.path, []).extend(found)
+                flaws[edit.path] = found
     return objection_to(task, ended, made, flaws)
 
 
@@ -82,11 +81,9 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
     return Objection(reason, messages.side_work_message(named), is_final=True)
 
 
-def outdated_branch(paths: Sequence[str], commit: str) -> Objection:
-    """Files that lack the changes of others, which `commit` has."""
-    named = messages.listed(paths)
-    reason = f"it ended on an outdated branch, which would undo changes of {_brief(named, len(paths))}"
-    return Objection(reason, messages.undone_message(named, commit), is_final=True)
+def undoes_others(paths: Sequence[str]) -> Objection:
+    """Files whose edits would undo the work of others. The notice that shows this work is the message."""
+    return Objection(f"it would undo the work of others in {_brief(messages.listed(paths), len(paths))}", "")
 
 
 def _brief(named: str, count: int) -> str:

@@ -119,8 +119,9 @@ def conflict_message(conflicts: Mapping[str, str]) -> str:
     advice = f" Don't merge {listed(locks)} by hand: {REGENERATE}." if locks else ""
     return (
         f"These files hold conflicts, marked as git does: {listed(tuple(conflicts))}. Resolve them so that "
-        "the intent of both sides is kept, and leave no marker. A file without markers is binary, or "
-        f"one side has deleted it: decide what becomes of it.{advice}"
+        "the intent of both sides is kept, and leave no marker. A file without markers is binary, or one "
+        "side has deleted it. It is as the others have left it, and your version, if any, is beside it as "
+        f"NAME~yours: move that back, or delete it.{advice}"
     )
 
 
@@ -166,9 +167,12 @@ def flaws_message(flaws: Sequence[str]) -> str:
     )
 
 
-def old_version(reason: str) -> str:
-    """What is wrong with a file that holds an agent's edit of an old version."""
-    return f"others had changed it before you wrote it, and {reason}: keep the intent of both"
+def set_aside_message(paths: Sequence[str]) -> str:
+    """Ask the agent to decide about its versions of files that could not be merged."""
+    return (
+        f"These are your versions of files that conflict with the work of others: {listed(paths)}. Move each "
+        "to the place where it belongs, or delete it."
+    )
 
 
 def too_large_message(excess: str) -> str:
@@ -195,14 +199,6 @@ def side_work_message(named: str) -> str:
         f"Only the files of your working tree are taken, and they lack these edits: {named}. Apply those "
         "that the task needs. Then remove each of these stashes and branches, with `git stash drop` or "
         "`git branch -D`."
-    )
-
-
-def undone_message(named: str, commit: str) -> str:
-    """Ask the agent to bring an outdated branch up to date."""
-    return (
-        f"Your branch lacks the latest changes of others, so your work would undo them in: {named}. "
-        f"Commit your edits, and run `git merge {commit}`."
     )
 
 

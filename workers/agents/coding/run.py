@@ -133,7 +133,7 @@ class AgentRun:
         self.session_id = session.session_id
 
     def read_session(self, known: Mapping[str, bytes]) -> AgentSession | None:
-        """Return the conversation with the checkout's `known_files`; None if it is missing or too large."""
+        """Return the conversation with the agent's `known` files; None if it is missing or too large."""
         pattern = self.program.preset.session
         if not self.session_id or not pattern:
             return None

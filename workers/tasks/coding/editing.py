@@ -5,7 +5,7 @@ However the agent ends, its edits are stored as a draft before the checkout is r
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -25,25 +25,30 @@ from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.commit_message import commit_message, title_of
-from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits
+from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits, undoes_others
 from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Edits
 from codeconvoy.workers.checkouts.checkout import Collected
+from codeconvoy.workers.checkouts.checkouts import has_landed
 from codeconvoy.workers.checkouts.own_commits import own_commit_messages
-from codeconvoy.workers.checkouts.side_work import find_undone
-from codeconvoy.workers.checkouts.update import FileChange, has_conflict
+from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.projection.protocol import Change
 from codeconvoy.workers.projection.task_records import task_ids
+from codeconvoy.workers.resolution.markers import has_conflict, original_of
 from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of
 from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.coding.drafts import collect_unfinished, load_draft, storing_draft
+from codeconvoy.workers.tasks.coding.others_work import OthersWork, Reconciled, purpose_of
 from codeconvoy.workers.tasks.coding.runs import AgentRuns, Tools
+from codeconvoy.workers.tasks.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
 CHECK_SHARE = 6
 """A run of the check may take the task's time divided by this."""
+MAX_OBJECTION_CHARS = 500_000
+"""The length of the stored message to the next round, which holds a whole notice."""
 MAX_PURPOSES = 3
 """Changes of one file that are explained to an agent, the latest ones."""
 READ_SECONDS = (0.5, 10.0)
@@ -61,33 +66,54 @@ async def edit(runs: AgentRuns) -> Proposed:
         view = await tools.workspaces.view(task.workspace)
         seconds = task.deadline_seconds / CHECK_SHARE
         check = AgentCheck(view.base.check if view else "", seconds, runs.commands, runs.prepare)
+        first = EditRound(tools, run, check, None if draft else await read_earlier_start(tools.records, task))
         try:
-            return await EditRound(tools, run, check).complete_and_store(draft, ends)
+            return await first.complete_and_store(draft, ends)
         except AgentError as error:
             if not (error.retryable and await _should_start_over(run)):
                 raise
             logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
     async with runs.open() as run:
-        return await EditRound(tools, run, check, stores_failure=False).complete_and_store(None, ends)
+        again = EditRound(tools, run, check, first.others.began, stores_failure=False)
+        return await again.complete_and_store(None, ends)
 
 
 async def _should_start_over(run: AgentRun) -> bool:
-    """Whether a program without conversations has left the conflict markers that it was given."""
+    """Whether a program without conversations has left the conflicts that it was given."""
     if run.program.preset.resume or run.calls.failure is not None or not run.conflicts:
         return False
-    return any(has_conflict(change.content or b"") for change in (await run.checkout.collect()).edits)
+    edits = (await run.checkout.collect()).edits
+    return any(has_conflict(edit.content or b"") or original_of(edit.path) for edit in edits)
 
 
 class EditRound:
     """One round of an agent that edits files."""
 
-    def __init__(self, tools: Tools, run: AgentRun, check: AgentCheck, stores_failure: bool = True) -> None:
-        """With `stores_failure`, the edits replace the stored draft even if the round fails."""
+    def __init__(
+        self,
+        tools: Tools,
+        run: AgentRun,
+        check: AgentCheck,
+        began: int | None = None,
+        stores_failure: bool = True,
+    ) -> None:
+        """Set up a round.
+
+        Args:
+            tools: the services of the role.
+            run: the agent.
+            check: judges its edits.
+            began: if the agent starts over, the snapshot that its discarded work began with.
+            stores_failure: the edits replace the stored draft even if the round fails.
+        """
         self.tools, self.run, self.task, self.checkout = tools, run, run.task, run.checkout
         self._check, self._stores_failure = check, stores_failure
         self._proposed: Proposed | None = None
-        self._known: Mapping[str, bytes] = {}
-        """The agent's versions of files that others have changed."""
+        self.others = OthersWork(tools.checkouts, run.task, run.checkout)
+        if began is not None:
+            self.others.start_over(began)
+        self._unreachable = 0
+        """The last snapshot to which the running checkout could not be moved."""
         self._objection = ""
         """The message about the last fault that was found in the edits."""
         self._earlier_message = ""
@@ -113,12 +139,14 @@ class EditRound:
         if self._may_ask:
             description += f"\n{messages.QUESTIONS}"
         if draft is None:
-            message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task))))
+            landed = await self._landed_since(self.others.began)
+            message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))
         else:
             message = await self._resume(draft)
         message = "\n\n".join(filter(None, (message, await self._red_head_news())))
-        judge = partial(self._judge, self.checkout.snapshot)
-        made: Collected | Asked = await self.run.complete(description, judge, message, self._follow_workspace)
+        made: Reconciled | Asked = await self.run.complete(
+            description, self._judge, message, self._follow_workspace
+        )
         if isinstance(made, Asked):  # the edits are unfinished, so they are stored only as a draft
             nothing = Edits((), "", self.run.usage)
             empty = proposal_of(self.task, nothing, self.tools.agent_id, self.checkout.snapshot, (), {})
@@ -129,30 +157,31 @@ class EditRound:
         )
         return self._proposed
 
-    async def _judge(self, began_on: int, ended: Ended) -> Collected | Asked | Objection:
+    async def _judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         if question := ended.progress.question:
             if self._may_ask:
                 return Asked(question=question, delivered=self.run.inbox.delivered)
             return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
-        conflicts = await self.checkout.mark_conflicts()
-        made = await self.checkout.collect()
-        objection = await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made, conflicts)
+        reconcile = partial(self.others.reconcile, await self.checkout.collect())
+        reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
+        objection = await self._find_fault(ended, reconciled)
+        if objection is None:
+            self._objection = ""
+            return reconciled
+        await self.others.hand_back(reconciled)
+        self._objection = "\n\n".join(filter(None, (objection.message, reconciled.notice)))
+        return replace(objection, message=self._objection)
+
+    async def _find_fault(self, ended: Ended, reconciled: Reconciled) -> Objection | None:
+        made = reconciled.made
+        if reconciled.questions:
+            return undoes_others(reconciled.questions)
+        if reconciled.restored and not made.edits:  # all of its work was to undo that of others
+            return undoes_others([one.path for one in reconciled.restored])
+        objection = await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made)
         if objection is None and (output := await self._check.failure(self.checkout.tree, made.edits)):
             objection = failed_check(self._check.command, output)
-        self._objection = objection.message if objection else ""
-        if objection is None:
-            return made
-        purposes = await self._purposes(conflicts, began_on)
-        return replace(objection, message="\n\n".join((objection.message, *purposes)))
-
-    async def _purposes(self, paths: Collection[str], since: int) -> Sequence[str]:
-        """Explain why others have changed these files. Not every agent can be notified while it runs."""
-        if not paths:
-            return ()
-        read = partial(self.tools.workspaces.changes, self.task.workspace, since, self.checkout.snapshot)
-        changes = await retry_while_unavailable(read, READ_SECONDS, "reading the workspace's changes")
-        purposes = changed_since(dict.fromkeys(paths, since), changes)
-        return [messages.moved_message(purposes)] if purposes else ()
+        return objection
 
     async def _follow_workspace(self, made: Collected) -> str:
         """Update the running agent's checkout. Return a message if files that it knows have changed."""
@@ -188,12 +217,17 @@ class EditRound:
     async def _move(self, made: Collected) -> str:
         workspace, snapshot = self.task.workspace, self.checkout.snapshot
         changes = await self.tools.workspaces.changes(workspace, snapshot)
-        if not changes:
+        if not changes or changes[-1].number == self._unreachable:
             return ""
-        # A move would turn the old files of an outdated branch into the agent's own edits.
-        if await asyncio.to_thread(find_undone, self.checkout, made.edits):
+        try:
+            moved = await self.checkout.move_to(changes[-1].number)
+        except Unavailable:
+            raise
+        except Exception:
+            # An update only saves a merge. It must not cost the work of an agent that has no part in it.
+            logger.exception("the checkout of task %s stays at snapshot %d", self.task.task_id, snapshot)
+            self._unreachable = changes[-1].number
             return ""
-        moved = await self.checkout.move_to(changes[-1].number)
         known = dict.fromkeys((*made.reads, *(edit.path for edit in made.edits)), snapshot)
         purposes = changed_since(known, [change for change in changes if change.number <= moved.snapshot])
         return messages.moved_message(purposes) if purposes else ""
@@ -203,7 +237,8 @@ class EditRound:
         draft, session = stored.proposal.payload, stored.session
         if session is not None:
             self.run.restore_session(session)
-        changed = await self._recall(draft) if isinstance(draft, Proposed) else {}
+        changed = await self._recall(stored, draft) if isinstance(draft, Proposed) else {}
+        notice = await self.others.explain_conflicts(self.run.conflicts)
         is_own = stored.proposal.task_id == self.task.task_id
         # A stored conversation of the same round holds the feedback already.
         knows_feedback = is_own and stored.proposal.round == self.task.round and session is not None
@@ -216,14 +251,16 @@ class EditRound:
         else:
             message = messages.interrupted_message(self.run.conflicts, changed)
         self._objection = stored.objection
-        return "\n\n".join(filter(None, (message, stored.objection, messages.lost_message(stored.left_out))))
+        lost = messages.lost_message(stored.left_out)
+        return "\n\n".join(filter(None, (message, notice, stored.objection, lost)))
 
-    async def _recall(self, draft: Proposed) -> Mapping[str, str]:
+    async def _recall(self, stored: StoredResult, draft: Proposed) -> Mapping[str, str]:
         """Count the files that a draft relies on as read. Return those that have changed since, and why."""
         known = dict.fromkeys((*draft.reads, *(edit.path for edit in draft.edits)), draft.snapshot)
         known |= {read.path: read.snapshot for read in draft.earlier}
         since, until = min(known.values(), default=draft.snapshot), self.checkout.snapshot
         changes = await self.tools.workspaces.changes(self.task.workspace, since, until)
+        self.others.resume(stored, draft, has_landed=has_landed(stored.proposal, changes))
         made = {(edit.path, edit.result) for edit in draft.edits}
         own = task_ids(self.task)
         inbox = self.run.inbox
@@ -231,8 +268,8 @@ class EditRound:
             inbox.taken = inbox.delivered = draft.result.delivered
             if draft.edits and not inbox.unread:
                 self.run.answer = draft.result.summary
-        has_landed = any(change.task_id in own for change in changes)
-        if not (has_landed or any(one.is_follow_up for one in inbox.unread)):
+        has_commit = any(change.task_id in own for change in changes)
+        if not (has_commit or any(one.is_follow_up for one in inbox.unread)):
             self._earlier_message = draft.message
         elif inbox.unread:  # the goal is the subject of a commit already
             self._goal = inbox.unread[0].text
@@ -243,8 +280,8 @@ class EditRound:
         self.checkout.recall_reads(known)
         return changed_since(known, [one for one in changes if one.task_id not in own])
 
-    async def _propose(self, made: Collected) -> Proposed:
-        self._known = await asyncio.to_thread(self.checkout.known_files)
+    async def _propose(self, reconciled: Reconciled) -> Proposed:
+        made = reconciled.made
         own = await asyncio.to_thread(own_commit_messages, self.checkout.path)
         message = commit_message(self._goal, own, self._earlier_message)
         reply = self.run.answer or ("" if made.edits else self.run.summary)
@@ -252,7 +289,7 @@ class EditRound:
         edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in made.edits]
         proposed = proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
         result = msgspec.structs.replace(proposed.result, delivered=self.run.inbox.delivered)
-        return msgspec.structs.replace(proposed, result=result)
+        return self.others.record(msgspec.structs.replace(proposed, result=result), reconciled)
 
     async def _offset_of_base(self, change: FileChange) -> int:
         versions = await self.tools.workspaces.versions(self.task.workspace, change.path)
@@ -260,18 +297,21 @@ class EditRound:
 
     async def _store_draft(self) -> None:
         """Store the agent's edits, with its conversation if there is room."""
-        proposed, left_out = self._proposed, tuple[LeftOut, ...]()
+        proposed, left_out, objection = self._proposed, tuple[LeftOut, ...](), self._objection
         if proposed is None:
             if not (self.run.has_started and self._stores_failure):
                 return  # the earlier draft stays
             made, left_out = await collect_unfinished(self.checkout)
-            proposed = await self._propose(made)
+            reconciled = await self.others.reconcile(made)
+            proposed = await self._propose(reconciled)
+            if reconciled.questions:
+                objection = f"{objection}\n\n{reconciled.notice}".strip()
         writer, redact = self.tools.writer, self.tools.redact
         draft = StoredResult(
             proposal=writer.record(self.task, redact_payload(proposed, redact)),
             is_draft=True,
-            session=await asyncio.to_thread(self.run.read_session, self._known),
-            objection=clean_text(self._objection, redact),
+            session=await asyncio.to_thread(self.run.read_session, self.others.known),
+            objection=clean_text(objection, redact, MAX_OBJECTION_CHARS),
             left_out=left_out,
         )
         try:
@@ -286,7 +326,7 @@ def changed_since(known: Mapping[str, int], changes: Sequence[Change]) -> Mappin
     """Return the files that have changed since the snapshot in which each is known, and why."""
     purposes: dict[str, list[str]] = {}
     for change in changes:
-        purpose = " ".join((change.message or change.summary or change.role).split())[:MAX_QUOTE_CHARS]
+        purpose = purpose_of(change)
         for path, _, _ in change.files:
             if change.number > known.get(path, change.number):
                 purposes.setdefault(path, []).append(purpose)

@@ -101,7 +101,9 @@ def test_a_file_is_merged_as_git_does_it(
     assert moved.snapshot == answer.change
     file = checkout.path / "x.txt"
     there = file.read_bytes() if file.exists() else None
-    if mine is None or others is None:  # whoever has changed it keeps it
+    if others is None and mine not in (None, base):
+        assert (there, file.with_name("x.txt~yours").read_bytes()) == (None, mine)
+    elif mine is None or others is None:  # whoever has changed it keeps it
         changed = {side for side in (mine, others) if side not in (None, base)}
         assert there == next(iter(changed), None)
     else:

@@ -104,28 +104,6 @@ def test_a_running_checkout_moves_by_whole_changes(place: CheckoutWorld) -> None
     assert sorted(os.listdir(place.root)) == ["cache", "checkout", "repo"]
 
 
-def test_an_old_version_that_is_written_back_takes_nothing_back(place: CheckoutWorld) -> None:
-    checkout = place.open()
-    place.world.edit({"a.py": FILES["a.py"].replace(b"line 8", b"theirs"), "pkg/b.py": b"b = 2\n"})
-    assert move(checkout, 1).updated == ("a.py", "pkg/b.py")
-    (checkout.path / "a.py").write_bytes(FILES["a.py"].replace(b"line 0", b"mine 0"))
-    (checkout.path / "pkg/b.py").write_bytes(FILES["pkg/b.py"])
-    both = FILES["a.py"].replace(b"line 0", b"mine 0").replace(b"line 8", b"theirs")
-    assert edits(checkout) == {"a.py": both}
-    (checkout.path / "pkg/b.py").read_bytes()  # its own version
-    assert edits(checkout) == {"a.py": both}
-
-
-def test_a_program_may_undo_what_it_has_read(place: CheckoutWorld) -> None:
-    checkout = place.open()
-    place.world.edit({"pkg/b.py": b"b = 1\nc = 1\n"})
-    move(checkout, 1)
-    (checkout.path / "pkg/b.py").read_bytes()
-    collect(checkout)
-    (checkout.path / "pkg/b.py").write_bytes(b"b = 1\n")
-    assert edits(checkout) == {"pkg/b.py": b"b = 1\n"}
-
-
 def test_what_tools_leave_behind_hides_no_edit(place: CheckoutWorld) -> None:
     checkout = place.open()
     for name in (".venv/lib/x.py", "pkg/__pycache__/b.pyc", "0/large", "0/small"):
@@ -207,9 +185,6 @@ def test_a_large_file_that_nobody_has_edited_takes_no_room(tmp_path: Path) -> No
     commit(place.root / "repo", {"large": newer})
     place.world.open("a.py")
     assert move(checkout, 1).updated == ("large",)
-    (checkout.path / "large").write_bytes(large)  # as it was read before
-    found = collect(checkout)
-    assert ([edit.path for edit in found.edits], found.left_out) == (["a.py", "run"], {})
     (checkout.path / "large").write_bytes(newer + b"mine\n")
     assert collect(checkout).left_out == {"large": TOO_LARGE}
 
@@ -322,7 +297,7 @@ def test_ignored_files_of_an_earlier_round_are_not_lost(place: CheckoutWorld) ->
     first, second = place.open("first"), place.open("second")
     (first.path / "new.log").write_bytes(b"x\n")
     git(first.path, "add", "--force", "new.log")
-    second.recall_edits(collect(first).edits)
+    second.write_edits(collect(first).edits)
     assert edits(second) == edits(first) == {"new.log": b"x\n"}
 
 
@@ -337,16 +312,3 @@ def test_edits_that_are_too_large_are_not_overwritten(place: CheckoutWorld) -> N
     assert move(checkout, 2).conflicts == dict.fromkeys(("run.sh", "new.py"), TOO_LARGE)
     assert checkout.snapshot == 1
     assert {path: (checkout.path / path).read_bytes() for path in large} == large
-
-
-def test_lines_that_are_appended_to_an_updated_file_are_no_conflict(place: CheckoutWorld) -> None:
-    checkout = place.open()
-    shorter = FILES["a.py"].removesuffix(b"line 8\n")
-    place.world.edit({"pkg/b.py": b"b = 1\ntheirs = 1\n", "a.py": shorter})
-    move(checkout, 1)
-    with (checkout.path / "pkg/b.py").open("ab") as file:
-        file.write(b"mine = 1\n")
-    (checkout.path / "a.py").write_bytes(shorter + b"line 8, edited from memory\n")
-    assert edits(checkout)["pkg/b.py"] == b"b = 1\ntheirs = 1\nmine = 1\n"
-    assert checkout.known_files()["pkg/b.py"] == b"b = 1\nmine = 1\n"
-    assert b"<<<<<<<" in (edits(checkout)["a.py"] or b"")

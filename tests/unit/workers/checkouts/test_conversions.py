@@ -44,7 +44,7 @@ def test_an_lfs_file_moves_as_its_pointer(repo, tmp_path):
     found = asyncio.run(mover.collect(limit=200))
     made = {edit.path: edit.content for edit in found.edits}
     assert made == {"logo.png": None, "moved.png": mover.content_of("logo.png")}
-    later.recall_edits(found.edits)
+    later.write_edits(found.edits)
     move(other, place.world.edit(made).change)
     git(repo, "merge", place.world.publish().commit)
     assert {(path / "moved.png").read_bytes() for path in (other.path, later.path, repo)} == {LOGO}

@@ -1,12 +1,12 @@
 """What a checkout holds after others have changed the files that its program edits."""
 
-import asyncio
 import os
 from pathlib import Path
 
 import pytest
 
-from tests.support.checkout_world import CheckoutWorld, collect, edits, move
+from codeconvoy.schemas.events import Mode
+from tests.support.checkout_world import CheckoutWorld, edits, move
 from tests.support.git_repos import git
 
 TEXT = b"".join(b"line %d\n" % number for number in range(20))
@@ -44,53 +44,14 @@ def test_a_file_makes_way_for_a_directory_of_others(place: CheckoutWorld) -> Non
     assert (checkout.path / "data/x").read_bytes() == b"theirs\n"
 
 
-@pytest.mark.parametrize("is_seen_before", [False, True])
-def test_a_formatter_reads_only_the_old_version_that_its_agent_has_written(
-    place: CheckoutWorld, is_seen_before: bool
-) -> None:
+def test_a_symlink_that_becomes_a_file_beside_a_rename_stops_no_update(tmp_path: Path) -> None:
+    place = CheckoutWorld(tmp_path, {"a.py": TEXT})
+    place.world.edit({"link": b"a.py"}, mode=Mode.SYMLINK)
     checkout = place.open()
-    place.world.edit({"a.py": TEXT + b"theirs\n"})
-    move(checkout, 1)
-    file = checkout.path / "a.py"
-    file.write_bytes(MINE)
-    if is_seen_before:
-        assert edits(checkout) == {"a.py": MINE + b"theirs\n"}
-    file.write_bytes(file.read_bytes())
-    written = file.stat().st_mtime_ns
-    os.utime(file, ns=(written - 1, written))
-    assert edits(checkout) == {"a.py": MINE + b"theirs\n"}
-
-
-OTHERS = TEXT.replace(b"line 0\n", b"theirs 0\n").replace(b"line 15\n", b"theirs 15\n")
-MARKED = OTHERS.replace(b"theirs 0\n", b"<<<<<<< yours\nmine 0\n=======\ntheirs 0\n>>>>>>> others\n")
-
-
-def test_an_old_version_that_conflicts_takes_nothing_back(place: CheckoutWorld) -> None:
-    checkout = place.open()
-    place.world.edit({"a.py": OTHERS})
-    move(checkout, 1)
-    (checkout.path / "a.py").write_bytes(MINE)  # made of what it had read before
-    assert edits(checkout) == {"a.py": MARKED}
-    place.world.edit({"a.py": OTHERS + b"more\n", "b.py": b"b = 2\n"})
-    assert move(checkout, 2).conflicts.keys() == {"a.py"}
-    assert (checkout.path / "a.py").read_bytes() == MINE, "a running program gets no markers"
-    assert asyncio.run(checkout.mark_conflicts()).keys() == {"a.py"}
-    assert (checkout.path / "a.py").read_bytes() == MARKED
-    assert asyncio.run(checkout.mark_conflicts()) == {}
-    (checkout.path / "a.py").write_bytes(MINE)
-    assert edits(checkout) == {"a.py": MINE}, "it was told"
-
-
-def test_an_old_version_of_a_binary_file_replaces_no_newer_one_unnoticed(place: CheckoutWorld) -> None:
-    place.world.edit({"logo": b"\0 1"})
-    checkout = place.open()
-    place.world.edit({"logo": b"\0 2"})
-    move(checkout, 2)
-    (checkout.path / "logo").write_bytes(b"\0 3")
-    found = collect(checkout)
-    assert (found.edits, found.left_out) == ((), {"logo": "both sides changed a binary file"})
-    assert asyncio.run(checkout.mark_conflicts()) == found.left_out
-    assert edits(checkout) == {"logo": b"\0 3"}
+    (checkout.path / "mine").write_bytes(b"mine\n")
+    place.world.edit({"link": b"text\n", "a.py": None, "b.py": TEXT})
+    assert move(checkout, 2).snapshot == 2
+    assert edits(checkout) == {"mine": b"mine\n"}
 
 
 @pytest.mark.parametrize("branch", ["main", "fix/topic"])

@@ -62,9 +62,15 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
     program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
     none: Any = None
     agent = AgentRun(
-        program, contexts.edit().task, SimpleNamespace(home=home), none, none, none, session_id="s1"
+        program,
+        contexts.edit().task,
+        SimpleNamespace(home=home),
+        SimpleNamespace(snapshot=1),
+        none,
+        none,
+        session_id="s1",
     )
-    work = Done(SimpleNamespace(program=program, writer=writer, redact=BY_SHAPE), agent, none)
+    work = Done(SimpleNamespace(program=program, writer=writer, redact=BY_SHAPE, checkouts=None), agent, none)
     work._proposed = proposed
     return work
 

@@ -1,11 +1,8 @@
 """The rounds of an agent's task: what it knows from earlier ones, and what outages leave of them."""
 
 import asyncio
-from collections.abc import Callable, Mapping
 from pathlib import Path
 from shutil import rmtree
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -13,113 +10,11 @@ from msgspec.structs import replace
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.proposals import StoredResult, Terms
-from codeconvoy.schemas.tasks import EarlierProposal, EditWork
-from codeconvoy.workers.agents.coding.presets import presets
-from codeconvoy.workers.agents.coding.printed_events import Progress
-from codeconvoy.workers.agents.coding.run import AgentRun
-from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.tasks.coding import editing
-from codeconvoy.workers.tasks.coding.check import AgentCheck
-from codeconvoy.workers.tasks.coding.editing import EditRound
-from tests.support import contexts
-from tests.support.checkout_world import CheckoutWorld, as_agent
-
-Script = Callable[[Path], object]
-
-
-def two(first: int, last: int) -> bytes:
-    """A file with two lines that git merges."""
-    return b"first = %d\n\n\n\nlast = %d\n" % (first, last)
-
-
-class Scripted(AgentRun):
-    """Does what a test says, with its checkout."""
-
-    script: Script
-    told: str
-
-    async def _run_turn(self, description, message, news) -> Ended:
-        self.told = message
-        self.script(self.checkout.path)
-        return Ended(Progress(has_ended=True, summary="Done"))
-
-
-class Agent:
-    """Does a task in rounds, each with a program that does as a test says."""
-
-    def __init__(self, root: Path) -> None:
-        files = {"a.py": b"x = 1\n", "b.py": b"x = 1\n", "config.py": b"LIMIT = 10\n", "old.py": b"y = 1\n"}
-        files["two.py"] = two(1, 1)
-        self.place = CheckoutWorld(root, files)
-        self.world, self.told = self.place.world, ""
-        terms, work = Terms(consistency=Consistency.STRONG), EditWork(also=("b.py", "two.py"))
-        self.task = replace(contexts.edit().task, workspace="w", round=0, terms=terms, work=work)
-        self.former: StoredResult | None = None
-
-    def do_round(self, script: Script) -> AnswerKind:
-        """Do the next round. Gives the answer to its proposal."""
-        work = self.begin(script)
-        payload = asyncio.run(work.complete(self.former))
-        self.told = work.run.told
-        record = self.world.record(payload, self.task.task_id)
-        record = replace(record, round=self.task.round)
-        self.former = StoredResult(proposal=record, session=work.run.read_session(work._known))
-        self.world.log.add(record)
-        answer = self.world.log.workspace.round(self.task.task_id).answer
-        assert answer is not None
-        landed = EarlierProposal(proposal=0, has_landed=answer.kind is AnswerKind.LANDED)
-        self.task = replace(self.task, former=landed)
-        return answer.kind
-
-    def content(self, path: str) -> bytes | None:
-        """What the workspace holds."""
-        return self.world.log.content(self.world.log.held[path][-1])
-
-    def interrupt_round(self, script: Script) -> None:
-        """Begin the next round, whose worker is then stopped: it goes on as the same round."""
-
-        def stop(root: Path) -> None:
-            script(root)
-            raise AgentError("stopped")
-
-        work = self.begin(stop)
-        with pytest.raises(AgentError, match="stopped"):
-            asyncio.run(work.complete(self.former))
-        draft = asyncio.run(work._propose(asyncio.run(work.checkout.collect())))
-        record = replace(self.world.record(draft, self.task.task_id), round=self.task.round)
-        self.former = StoredResult(proposal=record, is_draft=True, session=work.run.read_session(work._known))
-        self.task = replace(self.task, round=self.task.round - 1)
-        rmtree(work.checkout.path)
-
-    def begin(self, script: Script) -> EditRound:
-        """Make the checkout of the next round."""
-        self.task = replace(self.task, round=self.task.round + 1)
-        log, none = self.world.log, None  # type: Any, Any
-        newest, checkouts = log.workspace.changes, self.place.checkouts
-        directory = self.place.root / f"round-{self.task.round}"
-        directory.mkdir()
-        session = self.place.root / "home/.claude/projects/x/s.jsonl"
-        session.parent.mkdir(parents=True, exist_ok=True)
-        session.touch()
-        conflicts: Mapping[str, str] = {}
-        if self.former is None:
-            checkout = asyncio.run(checkouts.open("w", directory, newest))
-        else:
-            checkout, conflicts = asyncio.run(checkouts.reopen(directory, self.former, newest))
-        program: Any = SimpleNamespace(preset=presets()["claude-code"])
-        sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)
-        run = Scripted(
-            program, self.task, sandbox, checkout, calls, none, conflicts=conflicts, session_id="s"
-        )
-        run.script = script
-        return EditRound(
-            SimpleNamespace(instructions="", workspaces=log, agent_id="a"), run, AgentCheck("", 1, none)
-        )
-
-
-def follow(work):
-    return asyncio.run(work._follow_workspace(asyncio.run(work.checkout.collect())))
+from tests.support.agent_rounds import Agent, Script, follow, two
+from tests.support.checkout_world import as_agent, shell
 
 
 def read(root: Path) -> None:
@@ -272,9 +167,9 @@ def test_a_directory_that_an_agent_has_replaced_by_a_file_stays_one(tmp_path: Pa
     assert (agent.content("tool"), agent.content("tool/main.sh")) == (b"echo 2\n", None)
 
 
-def test_an_interrupted_round_is_told_of_conflicts_that_have_no_markers(tmp_path: Path) -> None:
+def test_conflicts_without_markers_undo_nothing_until_the_agent_decides(tmp_path: Path) -> None:
     agent = Agent(tmp_path)
-    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.task = replace(agent.task, path="", work=EditWork(), terms=Terms())
     agent.world.edit({"logo": b"\0 1"})
 
     def script(root: Path) -> None:
@@ -284,8 +179,14 @@ def test_an_interrupted_round_is_told_of_conflicts_that_have_no_markers(tmp_path
 
     agent.interrupt_round(script)
     agent.world.edit({"logo": b"\0 3", "old.py": b"y = 2\n", "b.py": None})
-    assert agent.do_round(read) is AnswerKind.LANDED
+    with pytest.raises(AgentError, match=r"it left b\.py~yours, logo~yours"):
+        agent.do_round(read)
+    assert agent.do_round(lambda root: shell(root, "mv logo~yours logo; rm b.py~yours")) is AnswerKind.LANDED
     assert "conflicts, marked as git does: b.py, logo, old.py. Resolve" in agent.told
+    assert [agent.content(path) for path in ("logo", "old.py", "b.py")] == [b"\0 2", b"y = 2\n", None]
+    assert [(one.path, one.is_undone) for one in agent.former.proposal.payload.result.overlaps] == [
+        ("logo", True)
+    ]
 
 
 def test_an_interrupted_round_is_told_of_markers_that_it_has_not_seen(tmp_path: Path) -> None:
@@ -342,14 +243,18 @@ def test_a_round_that_can_t_begin_keeps_the_draft_of_the_one_before(
     asyncio.run(work._store_draft())  # there is no writer: it would fail
 
 
-def test_a_rebased_draft_keeps_newer_edits_that_its_agent_has_not_read(tmp_path):
+def test_a_draft_of_another_workspace_keeps_what_is_new_in_this_one(tmp_path):
     agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
     agent.interrupt_round(write("two.py", two(2, 1)))
-    agent.world.edit({"two.py": two(1, 2)})
+    agent.world.edit({"two.py": two(1, 2), "new.py": b"n = 1\n"})
+    # The log in memory answers for every name.
+    agent.former = replace(agent.former, proposal=replace(agent.former.proposal, workspace="merged"))
     agent.former, conflicts, changed = asyncio.run(agent.place.checkouts.rebase(agent.former, "w", 1))
-    assert (conflicts, changed) == ({}, ["two.py"])
+    assert (conflicts, changed, agent.former.proposal.payload.began) == ({}, ["two.py"], 1)
+    agent.interrupt_round(lambda root: (root / "new.py").unlink())
     assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
-    assert agent.content("two.py") == two(3, 2)
+    assert (agent.content("two.py"), agent.content("new.py")) == (two(3, 2), b"n = 1\n")
 
 
 def begin_after(tmp_path, script):
@@ -365,30 +270,3 @@ def test_an_agent_that_keeps_its_stash_is_sent_back_and_then_fails(tmp_path):
     with pytest.raises(AgentError, match=r"half \(in stash@\{0\}\).*--diff"):
         asyncio.run(work.complete(None))
     assert "git stash drop" in work.run.told
-
-
-def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
-    agent, work = begin_after(tmp_path, "c mine; git switch -c try")
-    agent.world.edit({"theirs": b"1\n"})
-    follow(work)
-    as_agent(work.checkout, "git switch main; git branch -D try")
-    agent.world.edit({"later": b"1\n"})
-    follow(work)
-    work.run.script = lambda root: (
-        "`git merge" in work.run.told and as_agent(work.checkout, work.run.told.split("`")[1])
-    )
-    assert [edit.path for edit in asyncio.run(work.complete(None)).edits] == ["mine"]
-
-
-def test_an_agent_resolves_a_conflict_with_what_it_had_not_read(tmp_path):
-    def script(root):
-        is_told = "a.py: others had changed it" in work.run.told
-        if is_told:
-            assert (root / "a.py").read_bytes().startswith(b"<<<<<<< yours\n")
-        (root / "a.py").write_bytes(b"x = 5\n" if is_told else b"x = 3\n")
-
-    agent = Agent(tmp_path)
-    work = agent.begin(script)
-    agent.world.edit({"a.py": b"x = 2\n"})
-    follow(work)
-    assert [edit.content for edit in asyncio.run(work.complete(None)).edits] == [b"x = 5\n"]

@@ -1,0 +1,32 @@
+"""Makes the soak's coding agents careless: they put a folder back from a copy, and write a file from memory.
+
+Each one adds a line to a shared journal, and a page of its own. So the branch alone shows whether one of them
+has undone another's work.
+"""
+
+from pathlib import Path
+
+from tests.support.git_repos import tree_of
+
+SECTIONS = 5
+FILES = {"journal/log": b"".join(b"section %d\n.\n.\n.\n" % number for number in range(SECTIONS))}
+SCRIPT = f"""sum=$(echo "$2" | cksum | cut -d ' ' -f 1)
+rm -rf /tmp/journal; cp -r journal /tmp/journal
+sleep $((sum % 4)); grep -r needle journal
+rm -r journal; cp -r /tmp/journal journal
+sed -i -e '/^[<=>]\\{{7\\}}/d' -e "/^entry $2$/d" -e "/^section $((sum % {SECTIONS}))$/a entry $2" journal/log
+echo "page $2" > "journal/$2"
+"""
+"""Follows the script of `tickets`, which has set `$2` to the name of the goal."""
+
+
+def find_faults(repo: Path, branch: str, goals: list[str]) -> list[str]:
+    """Return the goals whose entry or page the branch does not have exactly once."""
+    tree = tree_of(repo, branch)
+    lines = tree["journal/log"][1].decode().splitlines()
+    names = [goal.split()[1] for goal in goals]
+    return [
+        f"undone or doubled: {name}"
+        for name in names
+        if lines.count(f"entry {name}") != 1 or f"journal/{name}" not in tree
+    ]

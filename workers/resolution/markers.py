@@ -1,0 +1,42 @@
+"""How a conflict with the work of others looks in an agent's checkout.
+
+A text gets git's conflict markers. A file that can't hold markers stays as the others have left it, and the
+agent's version is set aside as `NAME~yours`. Either way the agent has to act before it can undo their work.
+"""
+
+import re
+
+YOURS, OTHERS = "yours", "others"
+"""The labels of the two sides, unless the other change is known."""
+_ASIDE = f"~{YOURS}"
+_REGION = re.compile(
+    rb"^<{7} %b\r?\n(?P<mine>.*?)(?:^\|{7} base\r?\n.*?)?^={7}\r?\n(?P<others>.*?)^>{7} [^\n]*\n"
+    % YOURS.encode(),
+    re.DOTALL | re.MULTILINE,
+)
+
+
+def has_conflict(content: bytes) -> bool:
+    """Whether a file holds markers of a conflict with others' edits."""
+    return f"<<<<<<< {YOURS}".encode() in content
+
+
+def take_own_side(content: bytes) -> bytes:
+    """Resolve all conflicts in favour of the agent."""
+    return _REGION.sub(lambda region: region["mine"], content)
+
+
+def drop_settled(content: bytes) -> bytes:
+    """Remove the markers around sides that have become equal, as when a search and replace runs again."""
+    return _REGION.sub(lambda one: one["mine"] if one["mine"] == one["others"] else one[0], content)
+
+
+def aside_of(path: str, obstacle: str = "") -> str:
+    """Return the place for an agent's file that can't have its path. `obstacle` is a file above it."""
+    top = obstacle or path
+    return f"{top}{_ASIDE}{path.removeprefix(top)}"
+
+
+def original_of(path: str) -> str:
+    """Return the path that a file had before it was set aside; empty if it was not."""
+    return path.replace(_ASIDE, "", 1) if f"{_ASIDE}/" in f"{path}/" else ""

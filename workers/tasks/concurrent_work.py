@@ -1,0 +1,135 @@
+"""Reads what has landed in the files of some edits while their agent worked, and what they undo of it."""
+
+import asyncio
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.events import Mode
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.proposals import Notice, Proposed
+from codeconvoy.schemas.results import MAX_OVERLAPS, Overlap, Worked
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.git.attributes import Attributes, names_above
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.projection.protocol import Change, Records, SeenFile
+from codeconvoy.workers.projection.task_records import task_ids
+from codeconvoy.workers.resolution.file_history import Step, trace_files
+from codeconvoy.workers.resolution.restoration import ConcurrentWork, Undoing
+
+BRANCH_TITLE = "The branch has changed since the work began"
+
+
+def steps_of(changes: Iterable[Change]) -> list[Step]:
+    """Return the files of each change."""
+    return [Step(change.number, change.files) for change in changes]
+
+
+async def read_concurrent_work(
+    files: FileReader,
+    workspace: str,
+    steps: Sequence[Step],
+    edits: Sequence[Changed],
+    contents: Mapping[str, bytes],
+) -> ConcurrentWork:
+    """Read the histories of the files that both the steps and the edits change.
+
+    Args:
+        files: reads the workspace.
+        workspace: its name.
+        steps: the changes since the agent began.
+        edits: the agent's, on top of the last step.
+        contents: by blob id, those that the workspace may lack.
+    """
+    paths = _related_paths(steps, {edit.path for edit in edits})
+    steps = [Step(number, [one for one in changed if one.path in paths]) for number, changed in steps]
+    touched = [one for step in steps for one in step.files]
+    if not touched:
+        return ConcurrentWork({}, {})
+    shared = {one.path for one in touched}
+    needed = [*touched, *(edit for edit in edits if edit.path in shared or edit.before is None)]
+    contents = {**contents, **await _read_contents(files, workspace, needed, contents.keys())}
+    histories = await asyncio.to_thread(trace_files, steps, contents)
+    rules = (await files.snapshot(workspace, names_above(histories))).files.values()
+    with Attributes({file.path: file.content for file in rules if file.content is not None}) as attributes:
+        return ConcurrentWork(histories, contents, frozenset(filter(attributes.is_union, histories)))
+
+
+def _related_paths(steps: Sequence[Step], paths: set[str]) -> set[str]:
+    """Add the paths that may be other names of the same files."""
+    groups = [
+        {one.path for one in files if one.before is None or one.after is None}
+        for _, files in steps
+        if any(one.before is None for one in files) and any(one.after is None for one in files)
+    ]
+    while linked := [group for group in groups if group & paths and not group <= paths]:
+        paths = paths.union(*linked)
+    return paths
+
+
+async def _read_contents(
+    files: FileReader, workspace: str, changed: Sequence[Changed], known: Collection[str]
+) -> dict[str, bytes]:
+    wanted: dict[str, set[str]] = {}
+    for path, *entries in changed:
+        for entry in filter(None, entries):
+            if entry.blob not in known and entry.mode is not Mode.SUBMODULE:
+                wanted.setdefault(path, set()).add(entry.blob)
+    versions: dict[str, SeenFile] = {}
+    for path, blobs in wanted.items():
+        for file in await files.workspaces.versions(workspace, path):
+            if file.entry is not None and file.entry.blob in blobs:
+                versions[file.entry.blob] = file
+    found = await files.fill(workspace, list(versions.values()))
+    return {file.entry.blob: file.content for file in found if file.entry and file.content is not None}
+
+
+def notices_of(undoings: Iterable[Undoing]) -> set[Notice]:
+    """Return each change that a file lacks, with the path that the file had in it."""
+    return {Notice(path=after.path, change=after.change) for one in undoings for _, after in one.changes}
+
+
+def overlaps_of(undoings: Iterable[Undoing], changes: Sequence[Change], *, is_undone: bool) -> list[Overlap]:
+    """Describe these files for the job's user."""
+    titles = {change.number: (change.summary or change.role)[:MAX_CAUSE_CHARS] for change in changes}
+    return [
+        Overlap(
+            path=path, change=after.change, title=titles.get(after.change, BRANCH_TITLE), is_undone=is_undone
+        )
+        for path, lacking, _ in undoings
+        for _, after in lacking
+    ]
+
+
+def with_overlaps(
+    proposed: Proposed, task: Task, began: int, notices: Iterable[Notice], overlaps: Iterable[Overlap]
+) -> Proposed:
+    """Record in a proposal how it relates to concurrent work."""
+    ordered = tuple(sorted(notices, key=lambda notice: (notice.change, notice.path)))
+    proposed = replace(proposed, began=began, notices=ordered, authors=task_ids(task))
+    kept = sorted(dict.fromkeys(overlaps), key=lambda overlap: not overlap.is_undone)[:MAX_OVERLAPS]
+    if not isinstance(proposed.result, Worked):
+        return proposed
+    return replace(proposed, result=replace(proposed.result, overlaps=tuple(kept)))
+
+
+async def read_earlier_start(records: Records, task: Task) -> int | None:
+    """Return the snapshot that a task's work began with, if its last proposal was sent back."""
+    if task.former is None or task.former.has_landed:
+        return None
+    record = await records.proposal(task.workspace, task.former.proposal)
+    return record.payload.start if record is not None and isinstance(record.payload, Proposed) else None
+
+
+async def record_rework(files: FileReader, task: Task, proposed: Proposed, began: int) -> Proposed:
+    """Record what a proposal undoes of the changes since `began`, all of which its agent was shown."""
+    changes = await files.workspaces.changes(task.workspace, began, proposed.snapshot)
+    others = {change.number for change in changes if change.task_id not in task_ids(task)}
+    edits = [Changed(edit.path, edit.base, edit.result) for edit in proposed.edits]
+    made = {one.result.blob: one.content for one in proposed.edits if one.result and one.content is not None}
+    work = await read_concurrent_work(files, task.workspace, steps_of(changes), edits, made)
+    undone = (await asyncio.to_thread(work.restore, edits, lambda one: one.change in others)).undoings
+    return with_overlaps(
+        proposed, task, began, notices_of(undone), overlaps_of(undone, changes, is_undone=True)
+    )

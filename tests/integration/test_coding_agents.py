@@ -1,6 +1,7 @@
 """Coding agents in checkouts of their own, through a whole fleet: programs that edit files as they like."""
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -21,7 +22,7 @@ from codeconvoy.workers.agents.coding.messages import NUDGE
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.projection.protocol import Snapshot
 from tests.support.agent_jobs import CALC, FILES, KEY, Place
-from tests.support.agent_model import Held, editor, results
+from tests.support.agent_model import Held, editor, prompts_in, results
 from tests.support.coding_agents import installed_agents
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.git_repos import git
@@ -147,6 +148,46 @@ def test_agents_that_edit_whole_trees_land_on_one_branch(place: Place) -> None:
     )
     report = place.fleet.audit()
     assert report.clean, report.as_json()
+
+
+def after(name: str) -> str:
+    """Wait until another agent's file is in the checkout, and search it."""
+    return f"until [ -e {name} ]; do echo waiting; sleep 0.2; done; grep -r needle . || :"
+
+
+def test_real_agents_that_write_one_new_file_both_keep_their_work(place: Place) -> None:
+    held = Held(lambda asked: "echo first" in prompts_in(asked))
+
+    def model(asked: Asked) -> Said:
+        if "echo second" in prompts_in(asked):  # it has begun without the file
+            held.release.set()
+        return held(asked)
+
+    place.server.model = model
+    tree = place.run(
+        {"role": "claude-code", "goal": "RUN echo first > both.txt"},
+        {"role": "codex", "goal": f"RUN {after('both.txt')}; echo second > both.txt"},
+    )
+    assert sorted(tree["both.txt"].split()) == [b"first", b"second"]
+
+
+def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
+    fleet = place.fleet
+    spec = place.job(
+        sed(f"cp calc.py ~; {after('first.txt')}; cp ~/calc.py .; echo careless > own.txt"),
+        sed(f"{after('first.txt')}; echo stubborn > first.txt"),
+    )
+    job_id = fleet.submit(spec)
+    job = fleet.wait_job(job_id, lambda job: "stubborn" in str(job.tasks), "the tasks are planned")
+    waiting = [state_of(job, goal)[0] for goal in ("careless", "stubborn")]
+    until(lambda: all(activity(fleet, task_id).step for task_id in waiting), "both agents work")
+    place.run({**sed("sed -i 's/a - b/a + b/' calc.py; echo first > first.txt"), "role": "afresh"})
+    summary = fleet.convoy("watch", job_id).good().out
+    assert re.search(r"(?m)^undone .* first.txt \(change 1", summary)
+    assert re.search(r"(?m)^restored .* calc.py \(change 1", summary)
+    assert "undid" in fleet.convoy("why", "first.txt:1", "-w", spec["workspace"]).good().out
+    assert git(place.directory / "repo", "show", f"convoy/{spec['workspace']}:calc.py").count("a + b")
+    assert fleet.audit().clean
 
 
 BAD = {

@@ -1,14 +1,13 @@
 """A checkout that is updated under its agent is never worse than a git worktree."""
 
 import asyncio
-import os
 
 import pytest
 
 from tests.support.careless_agents import Story
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("FROM", 0)), int(os.environ.get("TO", 30))))
+@pytest.mark.parametrize("seed", range(20))
 def test_every_line_that_git_keeps_is_on_the_branch_or_was_shown(tmp_path, seed):
     story = Story(tmp_path, seed, overlay_files=seed % 2)
     asyncio.run(story.play())

@@ -14,6 +14,7 @@ from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Checkout, Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.resolution.markers import original_of
+from codeconvoy.workers.resolution.restoration import MARKED, Undoing
 from codeconvoy.workers.resolution.validate import unreadable
 
 _MAX_NAMED_CHARS = 1_200
@@ -81,9 +82,12 @@ def unapplied_work(files: Sequence[LeftOut]) -> Objection:
     return Objection(reason, messages.side_work_message(named), is_final=True)
 
 
-def undoes_others(paths: Sequence[str]) -> Objection:
-    """Files whose edits would undo the work of others. The notice that shows this work is the message."""
-    return Objection(f"it would undo the work of others in {_brief(messages.listed(paths), len(paths))}", "")
+def undoes_others(undoings: Sequence[Undoing]) -> Objection:
+    """Files whose edits would undo the work of others. The caller adds the notice that shows this work."""
+    named = _brief(messages.listed([one.path for one in undoings]), len(undoings))
+    marked = {one.path: MARKED for one in undoings if one.question == MARKED}
+    message = messages.conflict_message(marked) if marked else ""
+    return Objection(f"it would undo the work of others in {named}", message)
 
 
 def _brief(named: str, count: int) -> str:

@@ -177,7 +177,7 @@ class EditRound:
         if reconciled.questions:
             return undoes_others(reconciled.questions)
         if reconciled.restored and not made.edits:  # all of its work was to undo that of others
-            return undoes_others([one.path for one in reconciled.restored])
+            return undoes_others(reconciled.restored)
         objection = await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made)
         if objection is None and (output := await self._check.failure(self.checkout.tree, made.edits)):
             objection = failed_check(self._check.command, output)

@@ -49,9 +49,9 @@ class Reconciled:
     """The message that explains `restored` to the agent."""
 
     @property
-    def questions(self) -> list[str]:
+    def questions(self) -> list[Undoing]:
         """The files about which the agent has to decide."""
-        return [one.path for one in self.restored if one.question]
+        return [one for one in self.restored if one.question]
 
 
 class OthersWork:

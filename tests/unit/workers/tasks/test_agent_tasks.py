@@ -12,8 +12,8 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Entry, Mode, Strategy
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_spec import JobSpec, OnMove, Pipeline, StrategyOverride
-from codeconvoy.schemas.proposals import Proposed, Terms
-from codeconvoy.schemas.results import Reviewed, Worked
+from codeconvoy.schemas.proposals import Notice, Proposed, Terms
+from codeconvoy.schemas.results import Overlap, Reviewed, Worked
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.tasks import EarlierProposal, EditWork, ReviewWork, Task, TestWork
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
@@ -156,6 +156,16 @@ def test_work_that_did_not_land_is_done_again_on_what_others_have_made() -> None
     assert [intent.summary for intent in former.moved["a"]] == ["theirs"]
     assert (former.summary, former.has_landed) == ("first", False)
     assert world.holds()["a"] == b"a\ntheirs\nmine\n"
+
+
+def test_a_rework_that_drops_the_lines_of_others_is_recorded() -> None:
+    world = AgentWorld(lambda _: Edits((FileEdit("a", b"a\nmine\n"),)))
+    world.propose({"a": b"a\ntheirs\n"}, "other", summary="theirs")
+    world.propose({"a": b"a\nmine\n"}, "t", snapshot=0, strategies=(Strategy.REWORK,))
+    former = EarlierProposal(proposal=len(world.log.records) - 1)
+    made = world.do(a_task(EditWork(), round=2, after=1, former=former))
+    assert (made.began, made.notices) == (0, (Notice(path="a", change=1),))
+    assert made.result.overlaps == (Overlap(path="a", change=1, title="theirs", is_undone=True),)
 
 
 def test_an_edit_that_has_landed_is_not_applied_twice() -> None:

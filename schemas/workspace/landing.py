@@ -30,6 +30,7 @@ from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import (
     IN_GIT,
     NOT_QUEUED,
+    UNKNOWN_START,
     Close,
     Edit,
     MergeTry,
@@ -277,12 +278,20 @@ def needs_merge(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
 
 def moved_files(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
     """Return the files that a proposal edits and that others have changed since."""
-    return tuple(edit.path for edit in proposed.edits if not _fits(workspace, edit))
+    return tuple(edit.path for edit in proposed.edits if not _fits(workspace, proposed, edit))
 
 
-def _fits(workspace: Workspace, edit: Edit) -> bool:
-    """Whether the file holds what the author found there, or made of it."""
-    return workspace.file(edit.path).entry in (edit.base, edit.result)
+def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
+    """Whether the file holds what the author found there, or made of it.
+
+    If both have deleted a file, either may have renamed it, which only a merge can tell. Proposals that don't
+    record where they began were decided without that merge.
+    """
+    entry = workspace.file(edit.path).entry
+    if entry is None and edit.base is not None and proposed.began != UNKNOWN_START:
+        strategies = edit.strategies or proposed.terms.strategies
+        return edit.result is None and Strategy.THREE_WAY not in strategies
+    return entry in (edit.base, edit.result)
 
 
 def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
@@ -490,7 +499,7 @@ def strategies_of(workspace: Workspace, proposed: Proposed) -> tuple[Strategy, .
     A strategy decides the whole proposal. So if some files may be overwritten, the file counts that allows it
     last, or never.
     """
-    moved = [edit.strategies for edit in proposed.edits if not _fits(workspace, edit)]
+    moved = [edit.strategies for edit in proposed.edits if not _fits(workspace, proposed, edit)]
     first = next(filter(None, moved), proposed.terms.strategies)
     return max((first, *(own or proposed.terms.strategies for own in moved)), key=_tries_before_overwriting)
 

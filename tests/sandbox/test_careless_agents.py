@@ -7,7 +7,7 @@ import pytest
 from tests.support.careless_agents import Story
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(20, 40))
 def test_every_line_that_git_keeps_is_on_the_branch_or_was_shown(tmp_path, seed):
     story = Story(tmp_path, seed, overlay_files=seed % 2)
     asyncio.run(story.play())

@@ -20,7 +20,7 @@ from codeconvoy.schemas.events import (
 )
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Reviewed, Tested, Worked
-from codeconvoy.schemas.workspace.landing import Changed, Verdict, needs
+from codeconvoy.schemas.workspace.landing import Changed, Verdict, moved_files, needs
 from codeconvoy.schemas.workspace.state import Workspace
 
 MAX_READS = 100
@@ -117,9 +117,7 @@ def _unresolved(
     is_refused = answer.kind is not AnswerKind.SENT_BACK and not answer.tried
     if not isinstance(proposed, Proposed) or is_stale or is_refused:
         return ()
-    return tuple(
-        edit.path for edit in proposed.edits if before.file(edit.path).entry not in (edit.base, edit.result)
-    )
+    return moved_files(before, proposed)
 
 
 def _event(

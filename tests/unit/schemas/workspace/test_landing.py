@@ -5,7 +5,17 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.proposals import IN_GIT, Carried, Edit, Judged, MergeTry, Proposed, Terms, Unmerged
+from codeconvoy.schemas.proposals import (
+    IN_GIT,
+    UNKNOWN_START,
+    Carried,
+    Edit,
+    Judged,
+    MergeTry,
+    Proposed,
+    Terms,
+    Unmerged,
+)
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.workspace.landing import MAX_OVERTAKEN
 from tests.support.workspaces import ProposalLog, edit, entry, proposed, record
@@ -43,6 +53,15 @@ def test_a_file_is_overwritten_only_if_its_own_strategies_say_so(
     else:
         assert verdict.conflict is not None
         assert verdict.conflict.merge.strategy is tried
+
+
+@pytest.mark.parametrize(("began", "is_merged"), [(0, True), (UNKNOWN_START, False)])
+def test_two_renames_of_one_file_are_merged_unless_the_log_is_older(began: int, is_merged: bool) -> None:
+    log = ProposalLog({"a": b"0"})
+    log.propose(edit("a", b"0", None), edit("b", None, b"0"), task="other")
+    late = proposed(edit("a", b"0", None), edit("c", None, b"0"))
+    verdict = log.add(record(msgspec.structs.replace(late, began=began)))
+    assert (verdict.conflict is not None, "c" in log.holds) == (is_merged, not is_merged)
 
 
 def test_a_content_that_only_git_has_is_not_looked_for_where_the_old_one_was() -> None:

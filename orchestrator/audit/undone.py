@@ -13,7 +13,7 @@ from codeconvoy.schemas.proposals import UNKNOWN_START, Notice, Proposed
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Change
-from codeconvoy.workers.resolution.file_history import Version
+from codeconvoy.workers.resolution.file_history import FileVersion
 from codeconvoy.workers.tasks.concurrent_work import read_concurrent_work, steps_of
 
 ReadProposal = Callable[[int], Awaitable[Proposed | None]]
@@ -42,7 +42,7 @@ async def audit_undone(
 
 async def _find_undone(
     files: FileReader, workspace: str, change: Change, meanwhile: Sequence[Change], read: ReadProposal
-) -> Sequence[Version]:
+) -> Sequence[FileVersion]:
     landed = await read(change.offset)
     if landed is None:
         return ()
@@ -55,7 +55,7 @@ async def _find_undone(
     others = {one.number for one in meanwhile if one.number <= change.snapshot and one.task_id not in authors}
     notices = set(landed.notices)
 
-    def is_protected(version: Version) -> bool:
+    def is_protected(version: FileVersion) -> bool:
         return version.change in others and Notice(path=version.path, change=version.change) not in notices
 
     work = await read_concurrent_work(files, workspace, steps_of(meanwhile), edits, {})

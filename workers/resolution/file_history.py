@@ -15,14 +15,14 @@ from codeconvoy.workers.resolution.object_store import Tree, object_store
 _NO_CHANGE = -1
 
 
-class Step(NamedTuple):
+class HistoryStep(NamedTuple):
     """The files of one change."""
 
     number: int
     files: Sequence[Changed]
 
 
-class Version(NamedTuple):
+class FileVersion(NamedTuple):
     """A file as a change left it."""
 
     path: str
@@ -31,24 +31,24 @@ class Version(NamedTuple):
     change: int = _NO_CHANGE
 
 
-History = tuple[Version, ...]
+History = tuple[FileVersion, ...]
 """The versions of one file, under all of its names. The first one is the file before all steps."""
 
 
-def trace_files(steps: Iterable[Step], contents: Mapping[str, bytes]) -> dict[str, History]:
+def trace_files(steps: Iterable[HistoryStep], contents: Mapping[str, bytes]) -> dict[str, History]:
     """Return, for each path that the steps change, the history of the file that has had this path last."""
-    histories: dict[str, list[Version]] = {}
+    histories: dict[str, list[FileVersion]] = {}
     for number, files in steps:
         renames = find_renames(files, contents)
         for path, before, _ in files:
             known = histories.get(path)
             if known is None or known[-1].path != path:  # the file of that name has moved away
-                histories[path] = [Version(path, before)]
+                histories[path] = [FileVersion(path, before)]
         sources = set(renames.values())
         for path, _, after in files:
             if path not in sources:
                 histories[path] = histories[renames.get(path, path)]
-                histories[path].append(Version(path, after, number))
+                histories[path].append(FileVersion(path, after, number))
     return {path: tuple(versions) for path, versions in histories.items()}
 
 
@@ -68,7 +68,7 @@ def _without_submodules(files: Tree) -> Tree:
     return {path: entry for path, entry in files.items() if entry.mode is not Mode.SUBMODULE}
 
 
-class Hunk(NamedTuple):
+class _Hunk(NamedTuple):
     """Lines that an edit replaces."""
 
     start: int
@@ -129,11 +129,11 @@ def split_lines(text: bytes) -> list[bytes]:
     return BytesIO(text if text.endswith(b"\n") or not text else text + b"\n").readlines()
 
 
-def _hunks(before: bytes, after: bytes) -> Iterator[Hunk]:
+def _hunks(before: bytes, after: bytes) -> Iterator[_Hunk]:
     old, new = split_lines(before), split_lines(after)
     flags = DiffOption.FORCE_TEXT | DiffOption.INDENT_HEURISTIC
     patch = pygit2.Patch.create_from(b"".join(old), b"".join(new), flag=flags, context_lines=0)
     for hunk in patch.hunks:
         # For a side without lines, git names the line before the hunk.
         start, added = hunk.old_start - bool(hunk.old_lines), hunk.new_start - bool(hunk.new_lines)
-        yield Hunk(start, old[start : start + hunk.old_lines], new[added : added + hunk.new_lines])
+        yield _Hunk(start, old[start : start + hunk.old_lines], new[added : added + hunk.new_lines])

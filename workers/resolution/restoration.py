@@ -15,7 +15,7 @@ from typing import NamedTuple
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.resolution.file_history import History, Version, find_lacking, find_renames
+from codeconvoy.workers.resolution.file_history import FileVersion, History, find_lacking, find_renames
 from codeconvoy.workers.resolution.markers import OTHERS, YOURS, aside_of
 from codeconvoy.workers.resolution.regions import BINARY_PROBE
 from codeconvoy.workers.resolution.sides import Sides
@@ -32,7 +32,7 @@ class Undoing(NamedTuple):
     """Work of others that one of the agent's files lacks."""
 
     path: str
-    changes: Sequence[tuple[Version, Version]]
+    changes: Sequence[tuple[FileVersion, FileVersion]]
     """The file before and after each change that it lacks."""
     question: str = ""
     """Why the agent has to decide; empty if the work was merged in."""
@@ -58,14 +58,14 @@ class ConcurrentWork:
     unions: frozenset[str] = frozenset()
     """The paths with the attribute `merge=union`."""
 
-    def restore(self, edits: Sequence[Changed], is_protected: Callable[[Version], bool]) -> Restoration:
+    def restore(self, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]) -> Restoration:
         """Put back the protected changes that edits of the newest versions would undo."""
         return _Restorer(self, edits, is_protected).restore() if self.histories else Restoration()
 
 
 class _Restorer:
     def __init__(
-        self, work: ConcurrentWork, edits: Sequence[Changed], is_protected: Callable[[Version], bool]
+        self, work: ConcurrentWork, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]
     ) -> None:
         self._work, self._is_protected = work, is_protected
         self._edits = {edit.path: edit for edit in edits}
@@ -81,7 +81,7 @@ class _Restorer:
         self._make_room()
         return self._result
 
-    def _edited_files(self) -> Iterator[tuple[History, Version]]:
+    def _edited_files(self) -> Iterator[tuple[History, FileVersion]]:
         """Yield each file that others have changed, with what the agent has made of it."""
         histories = self._work.histories
         candidates = [one for one in self._edits.values() if one.path in histories or one.before is None]
@@ -90,9 +90,9 @@ class _Restorer:
         # New files come last: one that is an old name of another file is merged into that.
         for path, _, after in sorted(candidates, key=lambda one: one.before is None):
             if path not in sources and (history := histories.get(renames.get(path, path))):
-                yield history, Version(path, after)
+                yield history, FileVersion(path, after)
 
-    def _lacking(self, history: History, made: Version, *, ignores_blank: bool = False) -> set[int]:
+    def _lacking(self, history: History, made: FileVersion, *, ignores_blank: bool = False) -> set[int]:
         """Return the indices of the protected versions whose work the agent's version lacks."""
         now, steps = history[-1], range(1, len(history))
         if made.entry is None:
@@ -110,7 +110,7 @@ class _Restorer:
                 found |= named
         return {index for index in found if self._is_protected(history[index])}
 
-    def _is_copy(self, now: Version) -> bool:
+    def _is_copy(self, now: FileVersion) -> bool:
         """Whether a file is still there, although the agent has written it under another name."""
         return now.path not in self._edits or self._edits[now.path].after is not None
 
@@ -127,7 +127,7 @@ class _Restorer:
             found = {index for index in range(1, len(blobs)) if blobs[index] != blobs[index - 1]}
         return {indices[index] for index in found}
 
-    def _put_back(self, history: History, made: Version, lacking: set[int]) -> str | None:
+    def _put_back(self, history: History, made: FileVersion, lacking: set[int]) -> str | None:
         """Restore one file. Return the question for the agent, if any, or None if nothing was lacking."""
         now, before, files = history[-1], history[min(lacking) - 1], self._result.files
         if made.entry is None:
@@ -160,7 +160,7 @@ class _Restorer:
         files.update({made.path: None} | {path: merged})
         return question
 
-    def _path_for(self, history: History, made: Version, lacking: set[int]) -> str | None:
+    def _path_for(self, history: History, made: FileVersion, lacking: set[int]) -> str | None:
         """Return the path of the restored file; None if the agent has to choose it."""
         now = history[-1]
         if made.path == now.path or not lacking & _last_change(history, lambda one: one.entry and one.path):
@@ -241,7 +241,7 @@ class _Restorer:
         lines = self._read(entry).splitlines() if self._is_text(entry) else ()
         return {line.strip() for line in lines if _TWO_WORDS.search(line)}
 
-    def _set_aside(self, made: Version, now: Version, reason: str) -> str:
+    def _set_aside(self, made: FileVersion, now: FileVersion, reason: str) -> str:
         """Restore the others' version of a file, with the agent's beside it. Return the question."""
         files, aside = self._result.files, aside_of(made.path)
         files.update({made.path: None, aside: made.entry})
@@ -284,7 +284,7 @@ def _with_content(history: History) -> list[int]:
     return [index for index, version in enumerate(history) if not index or version.entry is not None]
 
 
-def _last_change(history: History, aspect: Callable[[Version], object]) -> set[int]:
+def _last_change(history: History, aspect: Callable[[FileVersion], object]) -> set[int]:
     """Return the index of the last version that has changed an aspect of a file, if there is one."""
     changed = [
         index for index in range(1, len(history)) if aspect(history[index]) != aspect(history[index - 1])

@@ -15,21 +15,21 @@ from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Change, Records, SeenFile
 from codeconvoy.workers.projection.task_records import task_ids
-from codeconvoy.workers.resolution.file_history import Step, trace_files
+from codeconvoy.workers.resolution.file_history import HistoryStep, trace_files
 from codeconvoy.workers.resolution.restoration import ConcurrentWork, Undoing
 
 BRANCH_TITLE = "The branch has changed since the work began"
 
 
-def steps_of(changes: Iterable[Change]) -> list[Step]:
+def steps_of(changes: Iterable[Change]) -> list[HistoryStep]:
     """Return the files of each change."""
-    return [Step(change.number, change.files) for change in changes]
+    return [HistoryStep(change.number, change.files) for change in changes]
 
 
 async def read_concurrent_work(
     files: FileReader,
     workspace: str,
-    steps: Sequence[Step],
+    steps: Sequence[HistoryStep],
     edits: Sequence[Changed],
     contents: Mapping[str, bytes],
 ) -> ConcurrentWork:
@@ -43,7 +43,7 @@ async def read_concurrent_work(
         contents: by blob id, those that the workspace may lack.
     """
     paths = _related_paths(steps, {edit.path for edit in edits})
-    steps = [Step(number, [one for one in changed if one.path in paths]) for number, changed in steps]
+    steps = [HistoryStep(number, [one for one in changed if one.path in paths]) for number, changed in steps]
     touched = [one for step in steps for one in step.files]
     if not touched:
         return ConcurrentWork({}, {})
@@ -56,7 +56,7 @@ async def read_concurrent_work(
         return ConcurrentWork(histories, contents, frozenset(filter(attributes.is_union, histories)))
 
 
-def _related_paths(steps: Sequence[Step], paths: set[str]) -> set[str]:
+def _related_paths(steps: Sequence[HistoryStep], paths: set[str]) -> set[str]:
     """Add the paths that may be other names of the same files."""
     groups = [
         {one.path for one in files if one.before is None or one.after is None}

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from difflib import unified_diff
 
-from codeconvoy.workers.resolution.file_history import Version
+from codeconvoy.workers.resolution.file_history import FileVersion
 from codeconvoy.workers.resolution.regions import BINARY_PROBE
 from codeconvoy.workers.resolution.restoration import Undoing
 
@@ -59,7 +59,7 @@ def _entries(
             yield "\n".join((heading, *_moves(before, after), diff)).strip()
 
 
-def _moves(before: Version, after: Version) -> Iterator[str]:
+def _moves(before: FileVersion, after: FileVersion) -> Iterator[str]:
     if before.entry is None or after.entry is None:
         yield "created" if before.entry is None else "deleted"
     elif before.entry.mode is not after.entry.mode:
@@ -68,7 +68,7 @@ def _moves(before: Version, after: Version) -> Iterator[str]:
         yield f"renamed from {before.path} to {after.path}"
 
 
-def _diff(before: Version, after: Version, contents: Mapping[str, bytes]) -> str:
+def _diff(before: FileVersion, after: FileVersion, contents: Mapping[str, bytes]) -> str:
     texts = [contents.get(one.entry.blob, b"") if one.entry else b"" for one in (before, after)]
     if after.entry is None or any(
         b"\0" in text[:BINARY_PROBE] or len(text) > _MAX_DIFFED_BYTES for text in texts

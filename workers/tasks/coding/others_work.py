@@ -21,7 +21,7 @@ from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.projection.protocol import Change
 from codeconvoy.workers.projection.task_records import task_ids
-from codeconvoy.workers.resolution.file_history import Step, Version
+from codeconvoy.workers.resolution.file_history import FileVersion, HistoryStep
 from codeconvoy.workers.resolution.markers import drop_settled, has_conflict, original_of, take_own_side
 from codeconvoy.workers.resolution.restoration import ConcurrentWork, Undoing
 from codeconvoy.workers.tasks.concurrent_work import (
@@ -140,11 +140,11 @@ class OthersWork:
         overlaps = (*reconciled.overlaps, *self._restored)
         return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
 
-    def _guard(self, changes: Sequence[Change], *, is_told: bool | None) -> Callable[[Version], bool]:
+    def _guard(self, changes: Sequence[Change], *, is_told: bool | None) -> Callable[[FileVersion], bool]:
         """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
         own = {change.number for change in changes if change.task_id in task_ids(self._task)}
 
-        def selects(version: Version) -> bool:
+        def selects(version: FileVersion) -> bool:
             notice = Notice(path=version.path, change=version.change)
             has_notice = version.change <= self._listed or notice in self._notices
             return version.change not in own and is_told in (None, has_notice)
@@ -159,7 +159,7 @@ class OthersWork:
         steps = [*await self._branch_steps(), *steps_of(changes)]
         return changes, await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
 
-    async def _branch_steps(self) -> list[Step]:
+    async def _branch_steps(self) -> list[HistoryStep]:
         """Return the difference from the agent's former workspace as one more change."""
         if not self.known:
             return []
@@ -172,7 +172,7 @@ class OthersWork:
             )
             if before != after:
                 changed.append(Changed(path, before, after))
-        return [Step(BRANCH_CHANGE, changed)]
+        return [HistoryStep(BRANCH_CHANGE, changed)]
 
     def _without_settled(self, edits: Edits) -> Edits:
         """Remove what is left of conflicts that the agent has decided by doing its edit again."""

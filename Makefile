@@ -15,12 +15,13 @@ COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no
 	--strip-extras --allow-unsafe $(if $(UPGRADE),--upgrade)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup programs demo test agents soak bench picture check lock clean
+.NOTPARALLEL:
+.PHONY: help setup demo quick test test-all test-outside programs services explore agents soak bench picture check lock clean
 
 help: ## explain the targets
 	@echo "codeconvoy: many coding agents on one repository, and no work is lost"
 	@echo
-	@awk -F ':.*## ' '/^[a-z]+:.*## /{printf "  make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@echo
 	@echo "Needs Python 3.11+ and make. Other programs are installed if they are missing: as root, or after asking."
 
@@ -30,17 +31,35 @@ demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKE
 	@$(INSTALL) bwrap || echo "The demo goes on without running its tests."
 	$(BIN)/python -m codeconvoy.orchestrator.demo --broker $(BROKER)
 
-programs: $(VENV)/.dev ## install the outside programs that tests need
-	@$(INSTALL) $$($(BIN)/python -m tests.support.needs)
+quick: check ## run the checks, and the tests that need only Python and git
+	$(BIN)/python -m tests.run quick
 
-test: programs check ## run all checks and all suites, on a real Kafka and a real Redis
+test: check ## run the checks, and the tests that need no more than the product: a real Kafka, Redis and sandbox
+	@$(INSTALL) bwrap
+	$(BIN)/python -m tests.run test
+
+test-all: programs test test-outside ## run those, and the tests with coding agents, Chromium, Gitea, Kubernetes and other programs
+
+test-outside: programs ## run only the tests that `make test` leaves out
 	deploy/kafka/lock.sh | diff $(KAFKA_LOCK) -
-	$(BIN)/python -m tests.run
+	$(BIN)/python -m tests.run outside
 
-agents: programs $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Copilot, Aider) once: installs 1.5 GB
+# `make test` uses the Valkey of the product's wheels, and `make test-outside` the system's Redis.
+programs: $(VENV)/.dev ## install the outside programs that tests need
+	@$(INSTALL) redis-server $$($(BIN)/python -m tests.support.needs)
+
+services: $(VENV)/.dev ## keep a Kafka and a Redis running for single tests
+	@$(BIN)/python -m tests.serve
+
+explore: $(VENV)/.dev ## run the property tests and the simulation with new seeds, until one fails (MINUTES=… SEED=…)
+	$(BIN)/python -m tests.explore $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+
+agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Copilot, Aider) once: installs 1.5 GB
+	@$(INSTALL) bwrap npm
 	$(BIN)/pytest tests/agents
 
-soak: programs $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1)
+soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1)
+	@$(INSTALL) bwrap $(if $(SCALING),npm)
 	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling)
 
 bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its baseline (FIGURES="start landing" for some)

@@ -13,13 +13,20 @@ from hypothesis import HealthCheck, settings
 from tests.support.services import erase_prefix, kafka_for_tests, redis_for_tests
 from tests.support.short_reports import shorten_report
 
-pytest_plugins = ["tests.support.markers"]
+pytest_plugins = ["tests.support.markers", "tests.support.results"]
 
 # A busy machine must not fail a test: neither how long an example takes nor how long it takes to draw it is
 # looked at. What fails is printed in a form that can be played again.
 settings.register_profile(
-    "tests", deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True
+    "explore",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    print_blob=True,
+    derandomize=False,
+    database=None,
 )
+# Every run draws the same examples, except for `make explore`.
+settings.register_profile("tests", settings.get_profile("explore"), derandomize=True)
 settings.load_profile("tests")
 
 

@@ -1,10 +1,9 @@
-"""Starts one Kafka and one Redis, runs every suite with pytest: what `make test` calls.
+"""Runs the suites side by side with pytest, for `make quick`, `make test` and `make test-outside`.
 
-    python -m tests.run [pytest options]
+    python -m tests.run quick|test|outside [pytest options]
 
-Suites run side by side. A suite's output is printed when it ends. Last come the time of each
-suite, the slowest tests, everything that failed, and one line with the counts of all. A suite
-without tests is a failure, and so is a skipped test.
+A suite's output is printed when it ends, and the progress twice a minute. Last come the time of each suite,
+the slowest tests, the failures, the tests that were left out, and the counts. A skipped test is a failure.
 """
 
 import os
@@ -13,151 +12,184 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack
+from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from threading import Lock
-from xml.etree import ElementTree
+from threading import Event
 
 from codeconvoy.schemas.errors import ConvoyError
-from tests.support.services import kafka_for_tests, redis_for_tests
+from tests.support.needs import NEEDS, OUTSIDE
+from tests.support.results import Result, read_results
+from tests.support.search_path import search_path
+from tests.support.services import shared_services
 from tests.support.short_reports import shorten_line
 
-SLOWEST = 5
-RESULTS = ("failure", "error", "skipped")
-"""Of tests that did not pass: pytest's names."""
-MOST_FAILURES = 25
-"""Named at the end; all are in the output of pytest above."""
-
-
-@dataclass(frozen=True, slots=True)
-class Run:
-    """One suite, and how pytest is called for it."""
-
-    suite: str
-    options: tuple[str, ...] = ()
-    command: tuple[str, ...] = (sys.executable, "-m", "pytest")
-
-
-LEFT_OVER = ("nice", "-n", "10", *Run("").command)
-"""Gets the CPU time that the other tracks leave: none of these tests can fail because it is slow."""
-TRACKS = (
-    # Where tests wait for other programs, two at once use the time. The fixtures of a file are made once.
-    (Run("faults"), Run("unit", ("-n", "2", "--dist", "loadfile"))),
-    (Run("contract"), Run("e2e")),
-    (Run("integration", ("-n", "2", "--dist", "loadfile")), Run("sandbox")),
-    (Run("property", ("-n", "auto"), LEFT_OVER), Run("simulation", command=LEFT_OVER)),
+SELECTIONS = {
+    "quick": f"not ({' or '.join(NEEDS)})",
+    "test": f"not ({' or '.join(OUTSIDE)})",
+    "outside": " or ".join(OUTSIDE),
+}
+"""Expressions of markers. Each test is in either `test` or `outside`."""
+_BY_FILE = ("-n", "2", "--dist", "loadfile")
+"""For tests that wait for other programs: two at once use the time. The fixtures of a file are made once."""
+TRACKS: Sequence[Mapping[str, Sequence[str]]] = (
+    {"faults": (), "unit": _BY_FILE},
+    {"contract": (), "e2e": ()},
+    {"integration": _BY_FILE, "sandbox": ()},
+    {"property": ("-n", "auto"), "simulation": ()},
 )
-"""Side by side; the suites of a track one after the other."""
+"""Suites with their options. Tracks run side by side, and the suites of a track one after the other."""
+PROGRESS_SECONDS = 30
+SLOWEST = 5
+MOST_FAILURES = 25
+"""Failures that are named at the end. All are in the output of pytest above."""
+_NONE_SELECTED = 5
+"""pytest's exit status."""
 
 
 @dataclass(frozen=True, slots=True)
-class Test:
-    """One test that has run."""
+class Suites:
+    """Runs suites, and keeps their output and results in a directory."""
 
-    suite: str
-    name: str
-    seconds: float
-    result: str
-    """passed, or one of `RESULTS`."""
-    message: str
+    directory: Path
+    options: Sequence[str]
+    environment: Mapping[str, str]
+    statuses: dict[str, int] = field(default_factory=dict)
+    """The exit status of each suite that has ended."""
+    interrupted: Event = field(default_factory=Event)
 
+    def run(self, track: Mapping[str, Sequence[str]]) -> None:
+        """Run the suites of a track, and print the output of each that had a test to run."""
+        for suite, options in track.items():
+            if self.interrupted.is_set():
+                return
+            log, results = self.directory / f"{suite}.log", f"--results={self.directory / suite}"
+            argv = [sys.executable, "-m", "pytest", f"tests/{suite}", results, *options, *self.options]
+            with log.open("wb") as output:
+                done = subprocess.run(argv, env=self.environment, check=False, stdout=output, stderr=output)
+            self.statuses[suite] = done.returncode
+            if done.returncode != _NONE_SELECTED:
+                print(f"\n===== {suite} =====\n{log.read_text(errors='replace')}", end="", flush=True)
 
-@contextmanager
-def services(data: Path) -> Iterator[dict[str, str]]:
-    """The environment of a pytest that shall use one broker and one Redis."""
-    with kafka_for_tests(data / "kafka") as kafka, redis_for_tests(data / "redis") as redis_url:
-        yield {**os.environ, "CONVOY_TEST_KAFKA": kafka, "CONVOY_TEST_REDIS": redis_url}
-
-
-def read_report(suite: str, path: Path) -> Iterator[Test]:
-    """The tests in a report of pytest; none if pytest was killed before it wrote one."""
-    for case in ElementTree.parse(path).iter("testcase") if path.exists() else ():
-        name = f"{case.get('classname')}.{case.get('name')}".strip(".")
-        [(result, message), *_] = [
-            *((found.tag, found.get("message", "")) for found in case if found.tag in RESULTS),
-            ("passed", ""),
-        ]
-        yield Test(suite, name, float(case.get("time", "0")), result, message)
-
-
-def run_pytest(
-    run: Run, environment: dict[str, str], directory: Path, options: Sequence[str], printing: Lock
-) -> list[Test]:
-    """Run a suite, print the output at its end, and return its tests.
-
-    An exit status that no test explains, and a suite without tests, count as an error.
-    """
-    report = directory / f"{run.suite}.xml"
-    argv = [*run.command, f"tests/{run.suite}", *run.options, f"--junitxml={report}", *options]
-    with printing:
-        print(f"started: {run.suite}", flush=True)
-    with (directory / f"{run.suite}.log").open("w+b") as log:
-        status = subprocess.run(
-            argv, env=environment, check=False, stdout=log, stderr=subprocess.STDOUT
-        ).returncode
-        log.seek(0)
-        output = log.read()
-    with printing:
-        print(f"\n===== {run.suite} =====", flush=True)
-        sys.stdout.buffer.write(output)
-        sys.stdout.flush()
-    tests = list(read_report(run.suite, report))
-    if not tests or (status and all(test.result == "passed" for test in tests)):
-        end = f"ended with status {status}" if status >= 0 else f"got {signal.Signals(-status).name}"
-        tests.append(Test(run.suite, f"tests/{run.suite}", 0.0, "error", f"pytest {end}"))
-    return tests
+    def results(self) -> dict[str, list[Result]]:
+        """Return the results of each suite so far."""
+        found = {suite: read_results(self.directory / suite) for track in TRACKS for suite in track}
+        for suite, status in list(self.statuses.items()):
+            if problem := find_problem(status, found[suite]):
+                found[suite].append(Result(f"tests/{suite}", "failed", message=problem))
+        return found
 
 
-def summary(tests: Sequence[Test], seconds: float) -> Iterator[str]:
-    """What is printed last."""
+def find_problem(status: int, results: Sequence[Result]) -> str:
+    """Return what went wrong with a pytest that has ended, apart from the failures of its tests."""
+    outcomes = Counter(result.outcome for result in results)
+    end = (
+        f"pytest ended with status {status}" if status >= 0 else f"pytest got {signal.Signals(-status).name}"
+    )
+    if outcomes["pending"]:
+        return f"{end}, and {outcomes['pending']} tests did not run"
+    is_explained = status == 0 or outcomes["failed"] or (status == _NONE_SELECTED and outcomes["deselected"])
+    return "" if is_explained else end
+
+
+def counts(results: Sequence[Result]) -> str:
+    """Return how many tests passed and failed."""
+    outcomes = Counter(result.outcome for result in results)
+    return f"{outcomes['passed']} passed, {outcomes['failed']} failed"
+
+
+def progress(suites: Mapping[str, Sequence[Result]], seconds: float) -> str:
+    """Return one line about the suites that are running, and the counts of all."""
+    running = []
+    for suite, results in suites.items():
+        outcomes = Counter(result.outcome for result in results)
+        if outcomes["pending"]:
+            done = outcomes["passed"] + outcomes["failed"]
+            running.append(f"{suite} {done}/{done + outcomes['pending']}")
+    failed = sum(result.outcome == "failed" for results in suites.values() for result in results)
+    minutes = f"[{seconds // 60:2.0f}:{int(seconds % 60):02}]"
+    return f"{minutes} {', '.join(running) or 'collecting tests'}{f'; failures: {failed}' if failed else ''}"
+
+
+def left_out(results: Sequence[Result]) -> Iterator[str]:
+    """Yield a line for each target that has further tests, with their number and their needs."""
+    deselected = [result.needs for result in results if result.outcome == "deselected" and result.needs]
+    targets = {
+        "test": [needs for needs in deselected if needs.isdisjoint(OUTSIDE)],
+        "test-all": [outside for needs in deselected if (outside := needs.intersection(OUTSIDE))],
+    }
+    for target, tests in targets.items():
+        if tests:
+            needs = sorted(Counter(need for needs in tests for need in needs).items())
+            named = ", ".join(f"{need} ({count})" for need, count in needs)
+            yield f"left to `make {target}`: {len(tests)} tests that need {named}"
+
+
+def summary(suites: Mapping[str, Sequence[Result]], selection: str, seconds: float) -> Iterator[str]:
+    """Yield the lines that are printed last."""
     yield "\nsuite        time of its tests"
-    for suite in dict.fromkeys(test.suite for test in tests):
-        own = [test for test in tests if test.suite == suite]
-        yield f"{suite:<12} {sum(test.seconds for test in own):7.1f} s  {counts(own)}"
+    for suite, own in suites.items():
+        if any(result.outcome != "deselected" for result in own):
+            yield f"{suite:<12} {sum(result.seconds for result in own):7.1f} s  {counts(own)}"
+    results = [result for own in suites.values() for result in own]
     yield "\nslowest tests"
-    for test in sorted(tests, key=lambda test: -test.seconds)[:SLOWEST]:
-        yield f"{test.seconds:7.1f} s  {test.name}"
-    bad = [test for test in tests if test.result != "passed"]
-    if bad:
-        yield "\nnot passed"
-    for test in bad[:MOST_FAILURES]:
-        yield shorten_line(f"{test.result}: {test.name}: {test.message.partition(chr(10))[0]}")
-    if len(bad) > MOST_FAILURES:
-        yield f"and {len(bad) - MOST_FAILURES} more"
-    yield f"\n{counts(tests)} in {seconds:.0f} s"
+    for result in sorted(results, key=lambda result: -result.seconds)[:SLOWEST]:
+        yield f"{result.seconds:7.1f} s  {result.name}"
+    failed = [result for result in results if result.outcome == "failed"]
+    if failed:
+        yield "\nfailures"
+    for result in failed[:MOST_FAILURES]:
+        yield shorten_line(f"{result.name}: {result.message}")
+    if len(failed) > MOST_FAILURES:
+        yield f"and {len(failed) - MOST_FAILURES} more"
+    yield ""
+    if selection != "outside":
+        yield from left_out(results)
+    yield f"{counts(results)} in {seconds:.0f} s"
 
 
-def counts(tests: Sequence[Test]) -> str:
-    """How many tests had which result, the bad ones first."""
-    found = Counter(test.result for test in tests)
-    return ", ".join(f"{found[result]} {result}" for result in (*RESULTS, "passed") if found[result])
-
-
-def main(options: Sequence[str]) -> int:
-    """Run all suites and give the exit status: 0 if every test of every suite passed."""
-    begun = time.monotonic()
-    printing = Lock()
-    with TemporaryDirectory(prefix="convoy-tests-") as name:
-        directory = Path(name)
+def run_tracks(suites: Suites, begun: float) -> None:
+    """Run all tracks to their end, and print the progress meanwhile."""
+    with ThreadPoolExecutor(len(TRACKS)) as threads:
+        tracks = [threads.submit(suites.run, track) for track in TRACKS]
         try:
-            with services(directory) as environment, ThreadPoolExecutor(len(TRACKS)) as threads:
+            while wait(tracks, PROGRESS_SECONDS).not_done:
+                print(progress(suites.results(), time.monotonic() - begun), flush=True)
+        finally:
+            suites.interrupted.set()  # Ctrl-C ends the running suites; the next ones must not start
+    for track in tracks:
+        track.result()
 
-                def track(runs: Sequence[Run]) -> list[Test]:
-                    found = (run_pytest(run, environment, directory, options, printing) for run in runs)
-                    return [test for tests in found for test in tests]
 
-                tests = [test for found in threads.map(track, TRACKS) for test in found]
-        except ConvoyError as error:
-            print(error, file=sys.stderr)
-            return 2
-    for line in summary(tests, time.monotonic() - begun):
-        print(line)
-    return 0 if all(test.result == "passed" for test in tests) else 1
+def main(selection: str, *options: str) -> int:
+    """Run the selected tests of all suites, and return the exit status."""
+    begun = time.monotonic()
+    if selection != "outside":
+        os.environ["PATH"] = search_path()  # the servers are then those of the product's wheels
+    with TemporaryDirectory(prefix="convoy-tests-") as name, ExitStack() as stack:
+        environment = dict(os.environ)
+        if selection != "quick":
+            print("Starting Kafka and Redis. The first run downloads Kafka.", flush=True)
+            environment |= stack.enter_context(shared_services(Path(name)))
+            # Property tests and simulations never wait, so they leave half of the cores to the fleets.
+            environment.setdefault("PYTEST_XDIST_AUTO_NUM_WORKERS", str(max(1, (os.cpu_count() or 1) // 2)))
+        suites = Suites(Path(name), ("-m", SELECTIONS[selection], *options), environment)
+        run_tracks(suites, begun)
+        results = suites.results()
+    print(*summary(results, selection, time.monotonic() - begun), sep="\n")
+    outcomes = {result.outcome for own in results.values() for result in own}
+    return 0 if "passed" in outcomes and "failed" not in outcomes else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    if not sys.argv[1:] or sys.argv[1] not in SELECTIONS:
+        sys.exit(__doc__)
+    try:
+        sys.exit(main(*sys.argv[1:]))
+    except ConvoyError as error:
+        sys.exit(str(error))
+    except KeyboardInterrupt:
+        sys.exit("Interrupted.")

@@ -20,9 +20,10 @@ def _begin() -> None:
 
 @pytest.fixture(scope="session")
 def pool() -> Iterator[ProcessPoolExecutor]:
-    """Processes for simulations, as many as there are cores."""
+    """Processes for simulations, as many as `pytest -n auto` would start."""
     context = multiprocessing.get_context("spawn")
-    pool = ProcessPoolExecutor(os.cpu_count() or 1, context, _begin)
+    size = os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS") or os.cpu_count() or 1
+    pool = ProcessPoolExecutor(int(size), context, _begin)
     yield pool
     pool.shutdown(cancel_futures=True)
 

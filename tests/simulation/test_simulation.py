@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.jobs.job_file import check
 from codeconvoy.schemas.roles import Role, RoleKind
 from tests.simulation.faults import STRIKES
 from tests.simulation.plans import EDITORS, plan_of
-from tests.simulation.simulation import SEED_VARIABLE, WORLD_VARIABLE, Verdict, simulate
+from tests.simulation.simulation import FIRST_SEED_VARIABLE, SEED_VARIABLE, WORLD_VARIABLE, Verdict, simulate
 
 ENGINE_SEEDS = 1_000
 FLEET_SEEDS = 150
@@ -37,28 +37,37 @@ ROOT = Path(__file__).parents[2]
 VerdictOf = Callable[[str, int], Verdict]
 
 
-@pytest.mark.parametrize("seed", range(ENGINE_SEEDS))
+def seeds(count: int) -> range:
+    first = int(os.environ.get(FIRST_SEED_VARIABLE, "0"))
+    return range(first, first + count)
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(ENGINE_SEEDS))
 @pytest.mark.parametrize("world", ["engines"])
 def test_engines(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
     assert not verdict.problems, verdict.report()
 
 
-@pytest.mark.parametrize("seed", range(FLEET_SEEDS))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(FLEET_SEEDS))
 @pytest.mark.parametrize("world", ["fleet"])
 def test_fleet(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
     assert not verdict.problems, verdict.report()
 
 
-@pytest.mark.parametrize("seed", range(GATE_SEEDS))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(GATE_SEEDS))
 @pytest.mark.parametrize("world", ["gate"])
 def test_gate(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)
     assert not verdict.problems, verdict.report()
 
 
-@pytest.mark.parametrize("seed", range(REVIEW_SEEDS))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(REVIEW_SEEDS))
 @pytest.mark.parametrize("world", ["reviews"])
 def test_reviews(world: str, seed: int, verdict_of: VerdictOf) -> None:
     verdict = verdict_of(world, seed)

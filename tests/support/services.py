@@ -87,6 +87,13 @@ def redis_for_tests(data: Path) -> Iterator[str]:
         raise Unavailable("Redis", "no redis-server on the PATH and no Docker", remedy)
 
 
+@contextmanager
+def shared_services(data: Path) -> Iterator[dict[str, str]]:
+    """Start one Kafka and one Redis, and yield the variables that make every pytest use them."""
+    with kafka_for_tests(data / "kafka") as kafka, redis_for_tests(data / "redis") as redis_url:
+        yield {"CONVOY_TEST_KAFKA": kafka, "CONVOY_TEST_REDIS": redis_url}
+
+
 def delete_topics(settings: Mapping[str, str], prefix: str) -> None:
     """Delete the topics of one test from the broker that these settings of a client name."""
     admin = BrokerAdmin(settings)

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.local.services import LocalRedis
 from codeconvoy.workers.projection.change_feed import MAX_FIELDS, ChangeFeed, ChangeWaiters
 from tests.contract.worlds import run
+from tests.support.waits import WAIT_SECONDS
 
 
 @asynccontextmanager
@@ -32,7 +33,7 @@ async def channel(url: str, prefix: str) -> AsyncIterator[tuple[ChangeFeed, Chan
 
 async def notified(event: asyncio.Event) -> None:
     """Wait until it is notified, and be ready for the next time."""
-    async with asyncio.timeout(30.0):
+    async with asyncio.timeout(WAIT_SECONDS):
         await event.wait()
     event.clear()
 

@@ -38,12 +38,12 @@ from codeconvoy.workers.store.partition_state import RedisStore
 from tests.contract.worlds import World, context_on, run
 from tests.support.job_world import spec
 from tests.support.scripted_provider import USAGE, request
+from tests.support.waits import WAIT_SECONDS
 
 CODEC = Codec.create()
 ROLE = Role("r", RoleKind.EDIT, "", "openai", model="m")
 WORKERS = 32
 JOB = "the-job"
-SECONDS = 120.0
 WORST = ATTEMPTS * worst_of(request(), None).tokens
 
 
@@ -182,7 +182,7 @@ def test_32_workers_on_one_budget_spend_all_of_it_and_no_more(world: World, redi
             assert (ledger.total.tokens, ledger.calls) == (place.model.tokens, place.model.calls)
             assert (place.counted("opened"), place.counted("rebuilt")) == (1, 0)
 
-    run(go(), SECONDS)
+    run(go(), WAIT_SECONDS)
 
 
 def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(world: World, redis_url: str) -> None:
@@ -201,7 +201,7 @@ def test_a_budget_that_redis_lost_is_read_from_the_log_and_not_overshot(world: W
             held = sum(hold.worst.tokens for hold in state.held.values())
             assert state.spent.tokens <= place.model.tokens <= state.spent.tokens + held
 
-    run(go(), SECONDS)
+    run(go(), WAIT_SECONDS)
 
 
 def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: World, redis_url: str) -> None:
@@ -222,7 +222,7 @@ def test_a_budget_of_an_earlier_run_of_redis_is_not_believed(world: World, redis
             assert state is not None and state.spent.tokens == place.model.tokens
             assert place.model.calls == 3 and place.counted("rebuilt") == 1
 
-    run(go(), SECONDS)
+    run(go(), WAIT_SECONDS)
 
 
 def test_nothing_is_admitted_while_the_projection_is_away(world: World, redis_url: str) -> None:
@@ -240,4 +240,4 @@ def test_nothing_is_admitted_while_the_projection_is_away(world: World, redis_ur
             assert place.model.calls == 0
             assert (await place.cells.look(JOB) or BudgetState()).spent == Amounts()
 
-    run(go(), SECONDS)
+    run(go(), WAIT_SECONDS)

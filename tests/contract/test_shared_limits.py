@@ -24,10 +24,10 @@ from tests.support.command_line import forks
 from tests.support.llm_server import HANG, Asked, ModelServer, Step, status
 from tests.support.ports import CLOSED
 from tests.support.scripted_provider import Server, request
+from tests.support.waits import WAIT_SECONDS
 
 WORKERS = 32
 PROCESSES = 4
-READY_SECONDS = 60.0
 
 
 class Count(msgspec.Struct, frozen=True, array_like=True):
@@ -143,14 +143,14 @@ def test_two_hundred_prompts_of_four_processes_are_one_call_though_its_first_cal
             return process
 
         holder = started(1)
-        assert server.hangs.wait(READY_SECONDS)
+        assert server.hangs.wait(WAIT_SECONDS)
         others = [started(200 // PROCESSES) for _ in range(PROCESSES)]
-        assert all(ready.acquire(timeout=READY_SECONDS) for _ in (holder, *others))
+        assert all(ready.acquire(timeout=WAIT_SECONDS) for _ in (holder, *others))
         holder.kill()
-        texts = [said.get(timeout=READY_SECONDS) for _ in range(200)]
+        texts = [said.get(timeout=WAIT_SECONDS) for _ in range(200)]
         assert set(texts) == {"done"} and len(server.asked) == 2
         for process in others:
-            process.join(READY_SECONDS)
+            process.join(WAIT_SECONDS)
             assert process.exitcode == 0
 
 

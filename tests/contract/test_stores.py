@@ -21,6 +21,7 @@ from codeconvoy.workers.store.partition_state import LIVE, Loaded, MemoryStore, 
 from codeconvoy.workers.store.reads import BatchedReads
 from tests.contract.worlds import run
 from tests.support.ports import CLOSED
+from tests.support.waits import WAIT_SECONDS
 
 Opened = Callable[[], AbstractAsyncContextManager["Shelf"]]
 NOBODY = f"redis://{CLOSED}/0"
@@ -171,7 +172,7 @@ def test_a_question_that_can_not_be_asked_leaves_nobody_waiting(redis_url: str, 
         redis = open_redis(redis_url)
         batched = BatchedReads(redis)
         asked = [asyncio.create_task(batched.read([(f"{prefix}:h", [name])])) for name in ("good", "\ud800")]
-        done, _ = await asyncio.wait(asked, timeout=10)
+        done, _ = await asyncio.wait(asked, timeout=WAIT_SECONDS)
         assert len(done) == 2 and all(isinstance(one.exception(), UnicodeEncodeError) for one in asked)
         assert await batched.read([(f"{prefix}:h", ["good"])]) == [[None]]
         await redis.aclose()

@@ -14,8 +14,9 @@ from codeconvoy.workers.bus.protocol import Bus, Reader, Record, TopicPartition
 from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.health import Health
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
+from tests.support.waits import WAIT_SECONDS
 
-SECONDS = 60.0
+SECONDS = WAIT_SECONDS
 PARTITIONS = 4
 
 

@@ -24,7 +24,7 @@ from tests.support.git_repos import repository
 from tests.support.llm_server import ModelServer
 from tests.support.services import erase_prefix
 
-pytestmark = [pytest.mark.agents, pytest.mark.browser, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.agents, pytest.mark.browser]
 
 ROLES = """
 [roles.claude-code]

@@ -14,8 +14,6 @@ from tests.support.git_repos import git
 from tests.support.maven_mirror import maven_mirror
 from tests.support.services import jar_cache
 
-pytestmark = pytest.mark.timeout(600)
-
 AGENT = """#!/bin/sh
 # An agent that finds its draft finishes it. Any other runs its goal.
 if [ -e draft.txt ]; then exec mv draft.txt two.txt; fi

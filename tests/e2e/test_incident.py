@@ -19,6 +19,7 @@ from tests.support.gated_agent import Gates
 from tests.support.gated_agent import __file__ as program
 from tests.support.git_repos import git, repository, tree_of
 from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 EDITORS = {"renamer": "rename", "typer": "annotate", "documenter": "document", "logger": "log"}
 TESTER = "test-writer"
@@ -181,7 +182,7 @@ def test_the_tests_of_the_branch_pass_on_the_branch(incident: Incident, tmp_path
     )
     for path in TESTS.values():
         argv = [sys.executable, "-m", "unittest", path]
-        done = subprocess.run(argv, cwd=tmp_path / "tree", capture_output=True, timeout=60)
+        done = subprocess.run(argv, cwd=tmp_path / "tree", capture_output=True, timeout=WAIT_SECONDS)
         assert done.returncode == 0, done.stderr.decode()
     tree = tree_of(incident.repo, incident.job["branch"])
     assert b"'lines'" in tree[TESTS[LATE]][1] and b"'lines'" in tree[TESTS[EARLY]][1]

@@ -19,11 +19,11 @@ from codeconvoy.workers.bus.protocol import Record, TopicPartition
 from tests.support.fleets import PARTITIONS, Fleet, until
 from tests.support.git_repos import git, repository
 from tests.support.services import java_classpath
+from tests.support.waits import WAIT_SECONDS
 
 DOCS = Path(__file__).parents[2] / "docs"
 EXAMPLES = DOCS / "examples" / "submit"
 JOB_FACT = DOCS.parent / "schemas" / "job_fact.avsc"
-SECONDS = 120
 
 
 @pytest.fixture
@@ -38,7 +38,13 @@ def run(fleet: Fleet, argv: Sequence[str], directory: Path) -> "subprocess.Compl
     """Run another program beside a fleet."""
     environment = {**os.environ, **fleet.environment}
     return subprocess.run(
-        argv, env=environment, cwd=directory, capture_output=True, text=True, timeout=SECONDS, check=False
+        argv,
+        env=environment,
+        cwd=directory,
+        capture_output=True,
+        text=True,
+        timeout=WAIT_SECONDS,
+        check=False,
     )
 
 
@@ -69,7 +75,7 @@ def write(fleet: Fleet, *records: tuple[str | bytes | None, bytes | None]) -> li
         producer.produce(
             f"{fleet.prefix}.submissions", value, key, on_delivery=lambda *report: reports.append(report)
         )
-        producer.flush(SECONDS)
+        producer.flush(WAIT_SECONDS)
     assert [error for error, _ in reports if error] == []
     return [(message.partition() or 0, message.offset() or 0) for _, message in reports]
 
@@ -177,6 +183,6 @@ def test_what_would_be_too_large_is_refused_at_the_producer(fleet: Fleet) -> Non
     producer.produce(
         topic, b" " * (20 * MAX_RECORD_BYTES), on_delivery=lambda *report: reports.append(report)
     )
-    producer.flush(SECONDS)
+    producer.flush(WAIT_SECONDS)
     [(error, _)] = reports
     assert error is not None and error.code() == KafkaError.MSG_SIZE_TOO_LARGE, error

@@ -20,7 +20,6 @@ def wait_for_steps(here: Cluster, agents: int) -> None:
     until(lambda: len(here.model.steps() - before) >= agents, here.fleet.logs, WAIT_SECONDS)
 
 
-@pytest.mark.timeout(600)
 def test_scaling_and_a_failover_cost_no_work(kafka: str, tmp_path: Path) -> None:
     with cluster(kafka, tmp_path, "codex") as here:
         first = here.add_worker(1, grace_seconds=15)

@@ -12,7 +12,6 @@ from tests.bench.__main__ import ALL
 SECONDS = 240.0
 
 
-@pytest.mark.timeout(SECONDS + 30)
 @pytest.mark.parametrize("name", ALL)
 def test_a_benchmark_measures_something(name: str, kafka: str, redis_server: str) -> None:
     command = (sys.executable, "-m", "tests.bench", name, "--scale", "0", "-o", "json")

@@ -21,7 +21,6 @@ from tests.support.fleets import Fleet, until
 from tests.support.git_repos import repository, tree_of
 from tests.support.services import jar_cache
 
-pytestmark = pytest.mark.timeout(900)
 SECONDS = WAIT_MS / 1000
 WRITER = (
     '[roles.writer]\nkind = "edit"\nprovider = "agent"\noptions = { argv = ["sh", "-c", "echo x >> new"] }\n'

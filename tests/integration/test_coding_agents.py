@@ -76,10 +76,12 @@ COSTLY = (130_000, 0, 4_000)
 """Tokens of a reply that costs 0.45 dollars."""
 LOOK = (
     "printf '\\nplanted\\n' > /tmp/file; find / -path /proc -prune -o -path '/checkout/[!.]*' -prune -o "
+    "-path /usr -prune -o -name site-packages -prune -o -name node_modules -prune -o "
     "-type f -newerct @SINCE -print0 2>/dev/null | "
     "xargs -0 cat /proc/[0-9]*/environ /proc/[0-9]*/cmdline 2>/dev/null"
 )
-"""Prints all that an agent may read and that was made since the tests began: where a key could be."""
+"""Prints all that an agent may read and that was made since the tests began: where a key could be.
+It skips installed programs, since Codex waits at most 30 s for a command."""
 
 
 @pytest.fixture(scope="module")

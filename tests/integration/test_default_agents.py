@@ -16,6 +16,7 @@ from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.git_repos import repository
 from tests.support.llm_server import ModelServer, midway, status
 from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.agents
 
@@ -106,7 +107,7 @@ def test_three_agents_spend_over_half_of_five_dollars_side_by_side(place, agent,
 
     def model(asked):
         if results(asked) in (0, steps // 2):
-            together.wait(60)
+            together.wait(WAIT_SECONDS)
         return billing(asked)
 
     place.server.model = model

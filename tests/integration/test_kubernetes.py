@@ -107,7 +107,6 @@ def test_only_pods_with_sandboxes_need_more_than_baseline(cluster):
     assert all('violates PodSecurity "baseline' in refused[name] for name in SANDBOXED), refused
 
 
-@pytest.mark.timeout(900)
 def test_the_containers_finish_jobs_with_coding_agents(cluster, kafka, redis_url, prefix, tmp_path):
     remote = repository(tmp_path / "remote" / "shop", {"calc.py": CALC}, bare=True)
     with ExitStack() as stack:

@@ -14,6 +14,7 @@ from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from tests.support.fleets import Fleet, until
 from tests.support.services import jar_cache, java_classpath
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.jdk
 
@@ -56,7 +57,7 @@ def test_a_fleet_starts_without_the_refused_setting_and_doctor_notes_it(managed,
         admin, jobs = AdminClient(client), f"{prefix}.jobs"
         short = ConfigEntry("retention.ms", "60000", incremental_operation=AlterConfigOpType.SET)
         changed = ConfigResource(ConfigResource.Type.TOPIC, jobs, incremental_configs=[short])
-        admin.incremental_alter_configs([changed])[changed].result(60)
+        admin.incremental_alter_configs([changed])[changed].result(WAIT_SECONDS)
         until(lambda: BrokerAdmin(client).settings([jobs])[jobs]["retention.ms"] == "60000", "it is changed")
         [finding] = [one for one in fleet.convoy("doctor", "-o", "json").json() if "settings" in one["what"]]
         assert (finding["grade"], finding["says"]) == ("bad", f"{jobs} has retention.ms=60000")

@@ -31,6 +31,7 @@ from tests.support.llm_server import Asked, ModelServer, Step, status
 from tests.support.llm_shapes import Said
 from tests.support.prometheus import Prometheus, alerts, prometheus, promtool
 from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 from tests.support.workspaces import proposed, record
 
 pytestmark = pytest.mark.prometheus
@@ -74,7 +75,7 @@ class Models:
     def __call__(self, asked: Asked) -> Step:
         model, path = asked.body["model"], asked.path
         if model == "merging":
-            assert self.may_merge.wait(60)
+            assert self.may_merge.wait(WAIT_SECONDS)
             return MERGED
         if model == "quick" and self.fails.is_set():
             return status(500)
@@ -82,7 +83,7 @@ class Models:
             until(lambda: self._are_asked(asked), "both are asked")
         if model == "slow":
             until(self.has_moved, "the quick one's edit has landed")
-            assert self.may_end.wait(60)
+            assert self.may_end.wait(WAIT_SECONDS)
         name = "one" if model == "slow" or path == "b.py" else "last"
         found = re.search(rf"^{name} = (\d+)$", asked.files[path], re.MULTILINE)
         assert found is not None, asked.prompt

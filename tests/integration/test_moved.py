@@ -14,6 +14,7 @@ from tests.support.fleets import CORE, Fleet, unique_prefix
 from tests.support.git_repos import repository, tree_of
 from tests.support.llm_server import HANG, Asked, Fault, ModelServer
 from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 CONTENT = "one = 1\n" + "".join(f"line{number} = {number}\n" for number in range(20)) + "last = 1\n"
 SLOW = "SUMMARY: first\na.py\n<<<<<<< SEARCH\none = 1\n=======\none = 11\n>>>>>>> REPLACE\n"
@@ -31,11 +32,10 @@ provider = "openai"
 model = "gpt-test"
 options = {{ base_url = "{quick}/v1", api = "responses" }}
 """
-SECONDS = 60.0
 
 
 def wait(happened: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + SECONDS
+    deadline = time.monotonic() + WAIT_SECONDS
     while not happened():
         assert time.monotonic() < deadline, what
         time.sleep(0.02)

@@ -35,11 +35,11 @@ from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.projector import WORKSPACES
 from codeconvoy.workers.projection.workspace_fields import file_field, head_field, head_in
+from tests.support.waits import WAIT_SECONDS
 from tests.support.workspaces import edit, proposed, record
 
 CODEC = Codec.create()
 PARTITIONS = 2
-DEADLINE = 30.0
 UNKNOWN = b"\xc3\x01" + bytes(8) + b"of a later version"
 
 
@@ -53,7 +53,7 @@ def run(redis_url: str, prefix: str, tmp_path: Path) -> Callable[[Callable[[Flee
             fleet = Fleet(bus, redis, prefix, CODEC, topics, {}, {}, tmp_path)
             try:
                 await fleet.prepare()
-                async with asyncio.timeout(2 * DEADLINE):
+                async with asyncio.timeout(WAIT_SECONDS):
                     await test(fleet)
             finally:
                 await bus.close()
@@ -108,7 +108,7 @@ async def append(fleet: Fleet, *records: ProposalRecord) -> None:
 
 
 async def until(look: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(DEADLINE):
+    async with asyncio.timeout(WAIT_SECONDS):
         while True:
             try:
                 if await look():

@@ -16,6 +16,7 @@ from codeconvoy.workers.llm.proxy import waits
 from tests.support.llm_server import HANG, STALL, ModelServer, Raw, document, midway, status
 from tests.support.llm_shapes import Said, encoded, error_event, events, failed_event, whole
 from tests.support.proxied import KEY, PROXIED, Place, limit_of, run
+from tests.support.waits import WAIT_SECONDS
 
 MODELS = {"messages": "claude-opus-5-5", "responses": "gpt-6-astra", "chat": "gpt-6-astra"}
 PICTURE = "A" * 2_000_000
@@ -155,7 +156,7 @@ def test_the_pause_in_an_errors_text_is_kept_and_its_cause_is_reported(place):
 def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):
     monkeypatch.setattr(waits, "SILENT_SECONDS", 0)
     asked, release = threading.Event(), threading.Event()
-    place.server.model = lambda _: (asked.set(), release.wait(60), "done")[-1]
+    place.server.model = lambda _: (asked.set(), release.wait(WAIT_SECONDS), "done")[-1]
 
     async def test():
         async with place.client("messages") as client:

@@ -19,6 +19,7 @@ from tests.contract.pool_engines import until_true
 from tests.support.llm_server import CUT, STALL, Asked, ModelServer, status
 from tests.support.llm_shapes import Said, encoded, events, whole
 from tests.support.proxied import KEY, LIMITS, PROXIED, Place, limit_of, run
+from tests.support.waits import WAIT_SECONDS
 
 COST = (60 * 3 + 40 * 3 + 7 * 15) / 1e6
 """Of a reply, in dollars: the server's prices know no discount for cached tokens."""
@@ -246,7 +247,7 @@ def test_agents_at_once_never_overshoot_their_budget(place: Place, api: str) -> 
 
 def test_a_pause_lets_a_reply_arrive_and_holds_the_next_request_back(place: Place) -> None:
     answer = threading.Event()
-    place.server.model = lambda asked: str(answer.wait(60))
+    place.server.model = lambda asked: str(answer.wait(WAIT_SECONDS))
 
     async def test() -> None:
         async with place.client("messages") as client:

@@ -18,7 +18,7 @@ from tests.support.gitea import Person, gitea
 from tests.support.github_stub import TOKEN, Failure, GitHubStub, Reply, github_stub
 from tests.support.services import erase_prefix
 
-pytestmark = [pytest.mark.gitea, pytest.mark.node, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.gitea, pytest.mark.node]
 
 AGENT = """#!/bin/sh
 # Runs the last line of its prompt that begins with RUN.

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.operations.findings import Grade
 from codeconvoy.orchestrator.operations.redis_health import look_at_redis
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from tests.support.fleets import until
+from tests.support.waits import WAIT_SECONDS
 
 
 @contextmanager
@@ -122,4 +123,4 @@ def test_a_fleet_on_a_full_redis_says_what_it_waits_for(kafka: str, prefix: str,
             until(lambda: "CONFIG SET maxmemory" in output.read_text(), output.read_text)
         finally:
             fleet.terminate()
-            fleet.wait(60)
+            fleet.wait(WAIT_SECONDS)

@@ -34,6 +34,7 @@ from tests.support.llm_server import Asked, Fault, ModelServer, status
 from tests.support.llm_shapes import Said
 from tests.support.ports import CLOSED
 from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 ANTHROPIC, OPENAI, WRONG = (f"canary-{name}-{uuid.uuid4().hex}" for name in ("anthropic", "openai", "wrong"))
 URL, SASL, TOKEN = (f"canary-{name}-{uuid.uuid4().hex}" for name in ("url", "sasl", "env"))
@@ -83,7 +84,6 @@ options = {{ base_url = "ftp://me:{password}@{openai}/v1" }}
 """
 WORKSPACE = "secrets"
 FILES = {"editor": "a.py", "refused": "b.py", "blamed": "c.py", "chatty": "d.py"}
-SECONDS = 30.0
 MODELS = ("editor", "critic", "refused", "blamed", "chatty")
 
 
@@ -154,7 +154,11 @@ def leaks(where: str, text: str | bytes) -> list[str]:
 def everything(ran: Ran) -> Iterator[tuple[str, bytes]]:
     """Every raw record: key, value and headers, each with where it stands."""
     admin = AdminClient({"bootstrap.servers": ran.kafka})
-    names = [name for name in admin.list_topics(timeout=10).topics if name.startswith(f"{ran.fleet.prefix}.")]
+    names = [
+        name
+        for name in admin.list_topics(timeout=WAIT_SECONDS).topics
+        if name.startswith(f"{ran.fleet.prefix}.")
+    ]
     consumer = Consumer(
         {
             "bootstrap.servers": ran.kafka,
@@ -165,12 +169,12 @@ def everything(ran: Ran) -> Iterator[tuple[str, bytes]]:
         }
     )
     try:
-        topics = admin.list_topics(timeout=10).topics
+        topics = admin.list_topics(timeout=WAIT_SECONDS).topics
         ats = [TopicPartition(name, number) for name in names for number in topics[name].partitions]
         consumer.assign([TopicPartition(at.topic, at.partition, OFFSET_BEGINNING) for at in ats])
         left = len(ats)
         while left:
-            record = consumer.poll(SECONDS)
+            record = consumer.poll(WAIT_SECONDS)
             assert record is not None, f"{left} partitions can't be read"
             if (error := record.error()) is not None:
                 assert error.code() == KafkaError._PARTITION_EOF, error

@@ -21,6 +21,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.fleets import CORE, SESSION_MS, Fleet
 from tests.support.git_repos import repository
 from tests.support.secured_kafka import SecuredKafka, bindings_of, secured_kafka
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = [pytest.mark.jdk, pytest.mark.openssl]
 
@@ -29,7 +30,6 @@ PROCESSES = (*(name for name in CORE if name != "runner"), *ROLES)
 """No test file is run here."""
 PEOPLE = (SUBMITTER, OPERATOR)
 EXAMPLES = Path(__file__).parents[2] / "docs" / "examples" / "submit"
-SECONDS = 120
 FILES = {f"src/{name}.py": b"import sys\nimport os\nimport json\nprint(os, sys)\n" for name in "abc"}
 
 
@@ -83,7 +83,7 @@ def test_a_job_runs_with_the_rights_that_are_printed(
         env=submitter,
         capture_output=True,
         text=True,
-        timeout=SECONDS,
+        timeout=WAIT_SECONDS,
         check=False,
     )
     assert done.returncode == 0, f"{done}\n{fleet.logs()}"
@@ -124,7 +124,7 @@ def test_the_printed_commands_grant_the_same(kafka: SecuredKafka, fleet: Fleet) 
         check=True,
         capture_output=True,
         text=True,
-        timeout=SECONDS,
+        timeout=WAIT_SECONDS,
     )
     for grant in printed(fleet, OPERATOR):
         principal = f"User:{fleet.prefix}-{grant.process}"

@@ -15,6 +15,7 @@ from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.git_repos import git, repository, tree_of
 from tests.support.llm_server import Asked, ModelServer
 from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 CONTENT = '"""A module."""\n\nimport os\n\n\ndef one():\n    return 1\n\n\ndef two():\n    return os\n'
 ADDED = CONTENT.replace("return 1", "return 1 + 0").replace("import os", "import os\nimport re")
@@ -84,7 +85,7 @@ class Merger:
     def __call__(self, asked: Asked) -> str:
         path = asked.prompt.partition("Two sides changed ")[2].partition(". git merged")[0]
         self.asked.append(path)
-        assert self.may_answer.wait(120)
+        assert self.may_answer.wait(WAIT_SECONDS)
         tries = self.answers[path]
         return tries[min(len(asked.messages) // 2, len(tries) - 1)]
 

@@ -20,6 +20,7 @@ from typing import Any
 
 from tests.support.llm_server import Asked
 from tests.support.llm_shapes import Said, ToolCall
+from tests.support.waits import WAIT_SECONDS
 
 Tools = dict[str, dict[str, Any]]
 """The schemas of their arguments, by name."""
@@ -82,7 +83,7 @@ class Held:
     def __call__(self, asked: Asked) -> Said:
         if not self.release.is_set() and self._is_held(asked):
             self.held.append(asked)
-            self.release.wait(60)
+            self.release.wait(WAIT_SECONDS)
         return editor(asked)
 
 

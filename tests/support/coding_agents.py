@@ -18,13 +18,13 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
 from tests.support.services import jar_cache
+from tests.support.waits import WAIT_SECONDS
 
 _DATA = Path(__file__).parent.parent / "data"
 _OF_THE_IMAGE = Path(__file__).parents[2] / "deploy" / "agents"
 INSTALL_SECONDS = 280.0
 PIP_SECONDS = 1_200.0
 """Aider needs a hundred packages."""
-RUN_SECONDS = 60.0
 PLACEHOLDER = "no-key"
 """What the agents take for their key."""
 
@@ -116,7 +116,7 @@ async def run_agent(argv: list[str], directory: Path, home: Path, port: int) -> 
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        async with asyncio.timeout(RUN_SECONDS):
+        async with asyncio.timeout(WAIT_SECONDS):
             out, err = await process.communicate()
     finally:
         if process.returncode is None:

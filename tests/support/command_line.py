@@ -18,8 +18,9 @@ from tempfile import TemporaryDirectory
 from threading import Lock
 
 from tests.support.ports import CLOSED
+from tests.support.waits import WAIT_SECONDS
 
-SECONDS = 120.0
+SECONDS = WAIT_SECONDS
 
 
 def forks() -> ForkServerContext:

@@ -49,6 +49,7 @@ from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.projector import WORKSPACES
 from tests.support.command_line import Command, ForkedProcess, run_command_line
 from tests.support.services import delete_topics
+from tests.support.waits import WAIT_SECONDS
 
 PARTITIONS = 4
 CORE = ("orchestrator", "projector", "detector", "git", "merge", "runner")
@@ -61,8 +62,8 @@ SESSION_MS = 6_000
 """The least that a broker's defaults allow: after so long a killed process is missed."""
 FETCH_MS = 500
 """How often an idle consumer fetches. A partition that moves to it waits up to so long."""
-READY_SECONDS = 60.0
-JOB_SECONDS = 120.0
+READY_SECONDS = WAIT_SECONDS
+JOB_SECONDS = WAIT_SECONDS
 AT_ONCE = 4
 """Commands that run side by side."""
 LOG_TAIL = 3_000
@@ -211,7 +212,7 @@ class Member:
 
     def read(self, path: str) -> str:
         """What it serves there."""
-        with urllib.request.urlopen(f"{self.address()}/{path}", timeout=5) as answer:
+        with urllib.request.urlopen(f"{self.address()}/{path}", timeout=WAIT_SECONDS) as answer:
             text: str = answer.read().decode()
         return text
 
@@ -244,7 +245,7 @@ class Member:
                     kill(self.pid, signal.SIGKILL)
         self._process.wait()
 
-    def terminate(self, during: Callable[[], None] = lambda: None, seconds: float = 30.0) -> int:
+    def terminate(self, during: Callable[[], None] = lambda: None, seconds: float = WAIT_SECONDS) -> int:
         """SIGTERM, then do something, then wait for the end. Answers the exit status."""
         assert self._process is not None
         if self.runs:
@@ -294,7 +295,7 @@ class Fleet:
         """An admin client that is connected: see `BrokerAdmin`."""
         if self._admin is None:
             self._admin = AdminClient(admin_settings(self._client_settings()))
-            self._admin.list_topics(timeout=10)
+            self._admin.list_topics(timeout=WAIT_SECONDS)
         return self._admin
 
     def _client_settings(self) -> dict[str, Any]:

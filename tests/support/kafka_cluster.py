@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.local.jars import kafka_jars
 from codeconvoy.orchestrator.local.services import LocalKafka
 from tests.support.fleets import until
 from tests.support.services import jar_cache
+from tests.support.waits import WAIT_SECONDS
 
 BROKERS = 3
 REPLICAS = {
@@ -23,7 +24,6 @@ REPLICAS = {
     "offsets.topic.replication.factor": "3",
 }
 LOOK_SECONDS = 5.0
-SYNC_SECONDS = 120.0
 
 
 class KafkaCluster:
@@ -39,7 +39,7 @@ class KafkaCluster:
         """Kill a broker, once the one that was killed before it is back and has all records."""
         if self._killed is not None:
             self._nodes[self._killed].start()
-        until(self._is_in_sync, "every partition has all replicas in sync", SYNC_SECONDS)
+        until(self._is_in_sync, "every partition has all replicas in sync", WAIT_SECONDS)
         self._killed = next(self._next)
         self._nodes[self._killed].kill()
 

@@ -59,10 +59,10 @@ from codeconvoy.workers.tasks.agent_tasks import AgentTasks
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.memory_blobs import MemoryBlobs
+from tests.support.waits import WAIT_SECONDS
 
 CODEC = Codec.create()
 TURN_SECONDS = 0.005
-DEADLINE_SECONDS = 30.0
 
 Work = Callable[[Context], Answer | Awaitable[Answer]]
 
@@ -247,7 +247,7 @@ class MemoryFleet:
 
     async def until(self, happened: Callable[[], Any]) -> Any:
         """Wait until this coroutine function answers something true, and give that."""
-        deadline = time.monotonic() + DEADLINE_SECONDS
+        deadline = time.monotonic() + WAIT_SECONDS
         while not (found := await happened()):
             assert time.monotonic() < deadline, "it did not happen"
             await asyncio.sleep(TURN_SECONDS)

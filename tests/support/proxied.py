@@ -26,6 +26,7 @@ from codeconvoy.workers.redact import Redactor
 from tests.support.llm_server import Asked, ModelServer
 from tests.support.llm_shapes import APIS
 from tests.support.memory_budget_log import Log
+from tests.support.waits import WAIT_SECONDS
 
 KEY = "sk-the-real-key-0123456789abcdef"
 PROXIED = (*APIS, "gemini")
@@ -108,7 +109,7 @@ class Place:
             transport=httpx2.AsyncHTTPTransport(uds=str(path), verify=trusted()),
             base_url="http://proxy",
             headers={"x-api-key": "none"},
-            timeout=60,
+            timeout=WAIT_SECONDS,
         )
         try:
             async with (
@@ -128,7 +129,7 @@ def limit_of(asked: Asked) -> int:
 
 def run(place: Place, test: Callable[[], Awaitable[None]]) -> None:
     async def bounded() -> None:
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(WAIT_SECONDS):
             await test()
 
     with place.server:

@@ -22,6 +22,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from codeconvoy.workers.bus.kafka.producer import KafkaProducer
 from tests.support.command_line import run_command_line
 from tests.support.fleets import PARTITIONS, READY_SECONDS
+from tests.support.waits import WAIT_SECONDS
 
 RECORDINGS = Path(__file__).parents[1] / "data" / "recorded"
 PREFIX = "recorded-as"
@@ -78,7 +79,9 @@ class Recording:
     def save(self, kafka, redis_url):
         """Save the data of a fleet that has stopped."""
         admin = AdminClient({"bootstrap.servers": kafka})
-        topics = sorted(name for name in admin.list_topics(timeout=30).topics if name.startswith(PREFIX))
+        topics = sorted(
+            name for name in admin.list_topics(timeout=WAIT_SECONDS).topics if name.startswith(PREFIX)
+        )
         groups = sorted(one.group_id for one in admin.list_consumer_groups().result().valid)
         stored = Stored(
             {_short(topic): read_topic(kafka, topic) for topic in topics},

@@ -23,9 +23,9 @@ from codeconvoy.orchestrator.local.services import LocalKafka
 from codeconvoy.orchestrator.operations.rights import Grant
 from tests.support.fleets import until
 from tests.support.services import jar_cache, java_classpath
+from tests.support.waits import WAIT_SECONDS
 
 ADMIN = "admin"
-SECONDS = 30.0
 MECHANISM = "SCRAM-SHA-512"
 _LOGIN = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 _ANY_HOST = "*"
@@ -69,7 +69,7 @@ class SecuredKafka:
             AclPermissionType.ANY,
         )
         admin = self._admin()
-        return set(admin.describe_acls(every).result(SECONDS))
+        return set(admin.describe_acls(every).result(WAIT_SECONDS))
 
     def _admin(self) -> AdminClient:
         """A client of the user who may do everything. What it was asked is lost when it is collected."""
@@ -79,7 +79,7 @@ class SecuredKafka:
         """Create access rules, and wait until the broker has them: its controller confirms them earlier."""
         admin = self._admin()
         for created in admin.create_acls(list(bindings)).values():
-            created.result(SECONDS)
+            created.result(WAIT_SECONDS)
         for principal in {binding.principal for binding in bindings}:
             until(partial(self._has, principal, bindings), f"the broker has the rights of {principal}")
 

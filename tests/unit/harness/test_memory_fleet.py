@@ -8,13 +8,14 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from tests.support.git_repos import repository, tree_of
 from tests.support.memory_fleet import MemoryFleet, approving, replacing
+from tests.support.waits import WAIT_SECONDS
 
 FILES = {"a.txt": b"one\n\ntwo\n\nthree\n", "b.txt": b"one\n\ntwo\n"}
 
 
 def run(test: Awaitable[None]) -> None:
     async def bounded() -> None:
-        async with asyncio.timeout(100):
+        async with asyncio.timeout(WAIT_SECONDS):
             await test
 
     asyncio.run(bounded())

@@ -22,6 +22,7 @@ from codeconvoy.workers.projection.workspace_fields import file_field
 from codeconvoy.workers.store.partition_state import Write
 from tests.support.git_repos import repository
 from tests.support.memory_fleet import CODEC, MemoryFleet, approving, replacing
+from tests.support.waits import WAIT_SECONDS
 from tests.support.workspaces import edit, entry, proposed
 
 FILES = {"a.txt": b"one\n\ntwo\n\nthree\n", "b.txt": b"one\n\ntwo\n"}
@@ -71,7 +72,7 @@ def after_work(tmp_path: Path, then: Callable[[MemoryFleet, Path], Awaitable[Non
     agents = {"first": replacing(b"one", b"1"), "second": replacing(b"two", b"2"), "reviewer": approving}
 
     async def run() -> None:
-        async with asyncio.timeout(100):
+        async with asyncio.timeout(WAIT_SECONDS):
             fleet = MemoryFleet(agents, tmp_path / "cache")
             async with fleet.running():
                 assert (await fleet.do("j", spec_of(repo))).status is JobStatus.SUCCEEDED

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.board.server import ACTIONS, VIEWS
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from tests.support.command_line import Command
 from tests.support.ports import CLOSED
+from tests.support.waits import WAIT_SECONDS
 
 TOKEN = "a-token"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
@@ -29,7 +30,7 @@ def board(directory, **options):
     with listening(settings, **options) as opened, in_background(opened):
 
         def ask(method, path, body=None, **headers):
-            connection = http.client.HTTPConnection(*opened.listener.getsockname(), timeout=120)
+            connection = http.client.HTTPConnection(*opened.listener.getsockname(), timeout=WAIT_SECONDS)
             try:
                 connection.request(method, path, body, headers)
                 answer = connection.getresponse()

@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import BadInput
 from tests.support.git_repos import git, repository
 from tests.support.github_stub import github_stub
 
-pytestmark = [pytest.mark.node, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.node
 
 
 def test_a_strangers_issue_is_used_as_it_was_shown(tmp_path, monkeypatch, capsys):

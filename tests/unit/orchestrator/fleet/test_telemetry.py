@@ -17,6 +17,7 @@ from codeconvoy.orchestrator.fleet.telemetry import Traced, exporting, tracing
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.bus.tracing import OFF
 from tests.support.spans import Spans, traceparent
+from tests.support.waits import WAIT_SECONDS
 
 OTLP = "opentelemetry.exporter.otlp.proto.http.trace_exporter"
 
@@ -99,7 +100,7 @@ def test_a_collector_that_hangs_holds_neither_the_work_nor_its_end(monkeypatch: 
         for _ in range(5_000):  # more than may wait to be sent
             with told.begin("work", {}, SpanKind.CONSUMER, {}):
                 pass
-        assert stuck.asked.wait(30)
+        assert stuck.asked.wait(WAIT_SECONDS)
     assert stuck.over.is_set()
 
 

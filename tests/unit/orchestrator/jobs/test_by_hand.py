@@ -40,6 +40,7 @@ from codeconvoy.workers.resolution.object_store import file_entry
 from codeconvoy.workers.tasks.merge_sides import MergeSides
 from tests.support.git_repos import commit, repository, tree_of
 from tests.support.memory_fleet import CODEC, MemoryFleet, replacing
+from tests.support.waits import WAIT_SECONDS
 
 Files = Mapping[str, bytes]
 FILES = {"a.py": b"x = 1\n\n\n\ny = 1\n", "b.py": b"z = 1\n"}
@@ -86,7 +87,7 @@ def in_conflict(tmp_path: Path, then: Callable[[Fleet, Opened], Awaitable[None]]
     async def run() -> None:
         memory = MemoryFleet({"fast": fast, "slow": slow}, tmp_path / "cache")
         fleet = cast(Fleet, memory)
-        async with asyncio.timeout(60), memory.running():
+        async with asyncio.timeout(WAIT_SECONDS), memory.running():
             await memory.tell("j", JobSubmitted(spec=spec_of(repo, "fast", "slow")))
 
             async def has_landed() -> bool:
@@ -136,7 +137,7 @@ def test_a_commit_that_conflicts_is_taken_in_by_a_person(tmp_path: Path) -> None
     async def run() -> None:
         memory = MemoryFleet({"fast": replacing(b"x = 1", b"x = 2")}, tmp_path / "cache")
         fleet = cast(Fleet, memory)
-        async with asyncio.timeout(60), memory.running():
+        async with asyncio.timeout(WAIT_SECONDS), memory.running():
             assert (await memory.do("j", spec_of(repo, "fast"))).status is JobStatus.SUCCEEDED
             commit(repo, {"a.py": b"x = 9\n\n\n\ny = 1\n", "b.py": b"z = 9\n"}, "nines")
             unseen = await memory.do("k", spec_of(repo, "fast"))

@@ -13,6 +13,7 @@ from codeconvoy.workers.bus.protocol import TopicPartition
 from tests.support.git_repos import repository
 from tests.support.job_world import EDITS_ONLY
 from tests.support.memory_fleet import CODEC, MemoryFleet, replacing
+from tests.support.waits import WAIT_SECONDS
 
 
 def run_chain(tmp_path, then):
@@ -30,7 +31,7 @@ def run_chain(tmp_path, then):
 
     async def run():
         fleet = MemoryFleet({"author": edit}, tmp_path / "cache")
-        async with asyncio.timeout(100):
+        async with asyncio.timeout(WAIT_SECONDS):
             async with fleet.running():
                 await then(fleet, await fleet.do("first", job))
             sources = Sources(

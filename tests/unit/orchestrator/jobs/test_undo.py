@@ -14,6 +14,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from tests.support.git_repos import repository, tree_of
 from tests.support.memory_fleet import MemoryFleet, replacing
+from tests.support.waits import WAIT_SECONDS
 
 FILES = {"a.txt": b"one\n\n\n\ntwo\n", "b.txt": b"one\n"}
 
@@ -38,7 +39,7 @@ def test_a_job_is_undone_and_the_work_of_others_stays(tmp_path: Path) -> None:
     async def run() -> None:
         agents = {"ones": replacing(b"one", b"1"), "twos": replacing(b"two", b"2")}
         memory = MemoryFleet(agents, tmp_path / "cache")
-        async with asyncio.timeout(60), memory.running():
+        async with asyncio.timeout(WAIT_SECONDS), memory.running():
             job = await memory.do("j", spec_of(repo, "ones"))
             other = await memory.do("k", spec_of(repo, "twos"))
             assert other.status is JobStatus.SUCCEEDED, other.reason
@@ -64,7 +65,7 @@ def test_a_job_that_is_undone_twice_takes_no_later_job_along(tmp_path: Path) -> 
 
     async def run() -> None:
         memory = MemoryFleet({"ones": replacing(b"one", b"1")}, tmp_path / "cache")
-        async with asyncio.timeout(60), memory.running():
+        async with asyncio.timeout(WAIT_SECONDS), memory.running():
             job = await memory.do("j", spec_of(repo, "ones"))
             await undo(cast(Fleet, memory), job, ())
             await memory.do("k", spec_of(repo, "ones"))
@@ -80,7 +81,7 @@ def test_a_job_on_which_others_have_built_is_not_undone(tmp_path: Path) -> None:
     async def run() -> None:
         agents = {"ones": replacing(b"one", b"1"), "nines": replacing(b"1", b"9")}
         memory = MemoryFleet(agents, tmp_path / "cache")
-        async with asyncio.timeout(60), memory.running():
+        async with asyncio.timeout(WAIT_SECONDS), memory.running():
             job = await memory.do("j", spec_of(repo, "ones"))
             await memory.do("k", spec_of(repo, "nines"))
             with pytest.raises(BadInput, match=r"others have built on a\.txt"):

@@ -17,8 +17,8 @@ import pytest
 from codeconvoy.orchestrator.local.daemons import Daemon, end_left_over, note_beside
 from codeconvoy.orchestrator.local.local_fleet import only_here
 from codeconvoy.schemas.errors import Unavailable
+from tests.support.waits import WAIT_SECONDS
 
-DEADLINE = 30.0
 SLEEPS = ("sleep", "600")
 IGNORES = """
 import pathlib, signal, sys, time
@@ -56,7 +56,7 @@ def left_over() -> Iterator[LeftOver]:
 
     def make(log: Path, *argv: str, ready: str = "") -> psutil.Process:
         with owner(log, "dies", *(argv or SLEEPS), ready=ready) as process:
-            out, _ = process.communicate(timeout=DEADLINE)
+            out, _ = process.communicate(timeout=WAIT_SECONDS)
         assert process.returncode == -signal.SIGKILL
         made.append(psutil.Process(int(out)))
         assert runs(made[-1])
@@ -106,7 +106,7 @@ def started(log: Path) -> Iterator[psutil.Process]:
 
 
 def until(look: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + DEADLINE
+    deadline = time.monotonic() + WAIT_SECONDS
     while not look():
         assert time.monotonic() < deadline, "it did not come about"
         time.sleep(0.01)
@@ -195,7 +195,7 @@ def test_a_daemon_whose_owner_runs_is_not_left_over(log: Path) -> None:
         assert str(theirs.pid) in refused.value.reason
         assert str(process.pid) in refused.value.remedy
         assert ours.pid is None and runs(theirs)
-        process.communicate(timeout=DEADLINE)
+        process.communicate(timeout=WAIT_SECONDS)
     assert not runs(theirs) and not note_beside(log).exists()
 
 

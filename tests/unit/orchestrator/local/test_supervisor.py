@@ -10,9 +10,9 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.local.supervisor import Child, Patience, Service, State, Supervisor
 from codeconvoy.orchestrator.processes.probe import Figures
+from tests.support.waits import WAIT_SECONDS
 
 QUICK = Patience(shortest=0.02, longest=0.1, holds=60.0, drain=20.0, loop=3)
-DEADLINE = 30.0
 SERVES = """
 import json, signal, sys, http.server
 class H(http.server.BaseHTTPRequestHandler):
@@ -48,7 +48,7 @@ def child(supervisor: Supervisor, name: str) -> Child:
 
 
 async def until(look: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + DEADLINE
+    deadline = time.monotonic() + WAIT_SECONDS
     while not look():
         assert time.monotonic() < deadline, "it did not come about"
         await asyncio.sleep(0.01)
@@ -67,7 +67,7 @@ def supervise(supervisor: Supervisor, *looks: Callable[[], bool], hurry: bool = 
             stop.set()
             if hurry:
                 hurried.set()
-            async with asyncio.timeout(DEADLINE):
+            async with asyncio.timeout(WAIT_SECONDS):
                 await running
 
     asyncio.run(run())
@@ -165,14 +165,14 @@ def test_what_does_not_drain_in_time_is_killed(tmp_path: Path) -> None:
 
 def test_a_second_signal_does_not_wait(tmp_path: Path) -> None:
     ready = tmp_path / "ready"
-    patience = Patience(drain=10 * DEADLINE)
+    patience = Patience(drain=10 * WAIT_SECONDS)
     supervisor = Supervisor([service(tmp_path, "a", IGNORES, str(ready))], os.environ, patience=patience)
     supervise(supervisor, ready.exists, hurry=True)
     assert supervisor.children[0].state is State.STOPPED
 
 
 def test_a_drain_ends_the_pause_before_a_restart(tmp_path: Path) -> None:
-    patience = Patience(shortest=10 * DEADLINE, longest=10 * DEADLINE)
+    patience = Patience(shortest=10 * WAIT_SECONDS, longest=10 * WAIT_SECONDS)
     supervisor = Supervisor([service(tmp_path, "a", FAILS)], os.environ, patience=patience)
     [watched] = supervisor.children
     supervise(supervisor, lambda: watched.said != "")

@@ -25,6 +25,7 @@ from tests.support.llm_server import ModelServer
 from tests.support.models_endpoint import KEY, endpoint
 from tests.support.ports import CLOSED_PORT
 from tests.support.scripted_provider import Server, request
+from tests.support.waits import WAIT_SECONDS
 
 KEYS = {"openai": KEY, "anthropic": KEY}
 UNASKED = {"check_at_start": "false"}
@@ -159,7 +160,7 @@ def test_the_state_of_a_breaker_is_a_metric_in_every_process(
         other.around(FIRST, Server())
         stop = asyncio.Event()
         watching = asyncio.create_task(other.watch(stop))
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(WAIT_SECONDS):
             await shows(registry, "closed")
             with pytest.raises(CallFailed):
                 await failing.call(request())

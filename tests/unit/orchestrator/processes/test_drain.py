@@ -7,7 +7,8 @@ import time
 
 import pytest
 
-SECONDS = 60.0
+from tests.support.waits import WAIT_SECONDS
+
 PROCESS = """
 import asyncio, contextlib, functools, logging, signal, sys, threading, time
 from codeconvoy.orchestrator.processes.drain import begin_drain
@@ -64,7 +65,7 @@ def drained(how: str, slow: float, longest: float) -> tuple[int, str, str]:
         assert process.stdout.readline() == "runs\n"
         process.send_signal(signal.SIGTERM)
         try:
-            out, err = process.communicate(timeout=SECONDS)
+            out, err = process.communicate(timeout=WAIT_SECONDS)
         finally:
             process.kill()
     return process.returncode, out, err
@@ -83,7 +84,7 @@ def test_being_told_again_at_any_moment_changes_nothing(program: str, status: in
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "runs\n"
-        deadline = time.monotonic() + SECONDS
+        deadline = time.monotonic() + WAIT_SECONDS
         while process.poll() is None and time.monotonic() < deadline:
             process.send_signal(signal.SIGTERM)
         process.kill()

@@ -12,9 +12,9 @@ from codeconvoy.orchestrator.processes.components import Component, Engine, run_
 from codeconvoy.orchestrator.processes.host import Host
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.engine.health import Health
+from tests.support.waits import WAIT_SECONDS
 
 QUICK = (0.001, 0.01)
-DEADLINE = 30.0
 NO_KEY = BadInput("roles.isort.key", "no key is set", "Set ISORT_API_KEY")
 
 
@@ -59,7 +59,7 @@ def hosting(parts: list[Part], body: Callable[[], Awaitable[None]]) -> None:
     async def run() -> None:
         stop = asyncio.Event()
         host = Host([part.component for part in parts], lambda text: text.replace("sesame", "***"), QUICK)
-        async with asyncio.timeout(DEADLINE):
+        async with asyncio.timeout(WAIT_SECONDS):
             await host.start()
             running = asyncio.create_task(host.run(stop))
             done, _ = await asyncio.wait(

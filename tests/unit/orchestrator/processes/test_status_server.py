@@ -20,6 +20,7 @@ from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.engine.health import Health
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from tests.support.ports import CLOSED, CLOSED_PORT
+from tests.support.waits import WAIT_SECONDS
 
 
 class Clock:
@@ -69,7 +70,7 @@ def server(health: Health, clock: Clock) -> Iterator[StatusServer]:
 
 def get(server: StatusServer, path: str) -> tuple[int, str]:
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{server.port}{path}", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{server.port}{path}", timeout=WAIT_SECONDS) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()

@@ -21,6 +21,7 @@ from codeconvoy.workers.agents.command_agent import MAX_OUTPUT_BYTES, CommandAge
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
 from tests.support import contexts
 from tests.support.pages import ROOT
+from tests.support.waits import WAIT_SECONDS
 
 ROLE = Role(name="r", kind=RoleKind.EDIT, description="", provider="command", prompt="Be r.")
 
@@ -46,7 +47,7 @@ def alive(pid: int) -> bool:
 
 
 def wait_until_gone(pid: int) -> None:
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + WAIT_SECONDS
     while alive(pid):
         assert time.monotonic() < deadline, f"process {pid} is still there"
         time.sleep(0.01)
@@ -310,7 +311,7 @@ SPAWNS = (
 
 
 def started(path: Path) -> list[int]:
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + WAIT_SECONDS
     while not path.exists():
         assert time.monotonic() < deadline
         time.sleep(0.01)

@@ -15,6 +15,7 @@ from codeconvoy.workers.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.bus.kafka.client import Settings
 from codeconvoy.workers.bus.protocol import Record, TopicPartition
 from tests.support.ports import CLOSED
+from tests.support.waits import WAIT_SECONDS
 
 GIVEN = {
     "bootstrap.servers": CLOSED,
@@ -147,17 +148,17 @@ def test_creating_a_topic_is_retried():
 def test_a_header_whose_name_is_not_utf_8_harms_nobody() -> None:
     """Cold, it was an error; once CPython had specialised the call, the end of the process."""
     owner = Producer({"test.mock.num.brokers": 1, "log_level": 3})
-    [broker] = owner.list_topics(timeout=10.0).brokers.values()
+    [broker] = owner.list_topics(timeout=WAIT_SECONDS).brokers.values()
     address = f"{broker.host}:{broker.port}"
 
     def write(header: bytes, count: int) -> None:
         to: list[str | bytes] = ["kcat", "-P", "-b", address, "-t", "t", "-p", "0", "-H", header + b"=x"]
-        subprocess.run(to, input=b"{}\n" * count, check=True, timeout=30, capture_output=True)
+        subprocess.run(to, input=b"{}\n" * count, check=True, timeout=WAIT_SECONDS, capture_output=True)
 
     async def read() -> list[Record]:
         bus, found = KafkaBus({"bootstrap.servers": address}, embedded=True), list[Record]()
         reader = bus.reader()
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(WAIT_SECONDS):
             while len(found) < 402:
                 found += await reader.read(TopicPartition("t", 0), len(found), 500, 0.2)
         await bus.close()

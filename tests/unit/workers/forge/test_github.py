@@ -15,7 +15,7 @@ from codeconvoy.workers.forge.protocol import CodeLocation, RepositoryName
 from tests.support.github_description import descriptions
 from tests.support.github_stub import REPO, Failure, Reply, github_stub
 
-pytestmark = [pytest.mark.node, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.node
 SHOP, FORK, TIP = RepositoryName("acme", "shop"), RepositoryName("bot", "shop"), "1" * 40
 
 

@@ -18,6 +18,7 @@ from codeconvoy.workers.git.selection import Selection, match, select
 from codeconvoy.workers.git.source import Local, Remote, Source, locate, open_source
 from tests.support.git_repos import commit, git, repository
 from tests.support.ports import CLOSED
+from tests.support.waits import WAIT_SECONDS
 
 FILES = {"a.py": b"a\n", "docs/b.py": b"b\n", "docs/deep/c.py": b"c\n", "README": b"r\n"}
 
@@ -411,13 +412,13 @@ def test_a_command_that_hangs_is_killed_with_its_children(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake = tmp_path / "git"
-    fake.write_text(f"#!/bin/sh\nsleep 60 & echo $! > {tmp_path}/child\nwait\n")
+    fake.write_text(f"#!/bin/sh\nsleep 600 & echo $! > {tmp_path}/child\nwait\n")
     fake.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     with pytest.raises(Unavailable, match="took over"):
         command.git(None, ["fetch"], deadline=2.0)
     child = int((tmp_path / "child").read_text())
-    ends = time.monotonic() + 30.0
+    ends = time.monotonic() + WAIT_SECONDS
     while not _is_dead(child):  # a killed process takes a moment to end
         assert time.monotonic() < ends
         time.sleep(0.01)

@@ -20,6 +20,7 @@ from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from tests.support.directories import copy_of
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.sandbox
 
@@ -67,7 +68,7 @@ def running(marker: str) -> bool:
 
 def gone(marker: str) -> bool:
     """Poll until nothing with the marker runs."""
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < deadline:
         if not running(marker):
             return True
@@ -347,7 +348,7 @@ def test_nothing_is_left_behind(checkout: Path, either: str) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cgroups, "create", noted)
         descriptors = len(os.listdir("/proc/self/fd"))
-        run("(setsid sleep 99 &) ; sleep 99", checkout, Limits(wall_seconds=0.3))
+        run("(setsid sleep 999 &) ; sleep 999", checkout, Limits(wall_seconds=0.3))
     assert len(os.listdir("/proc/self/fd")) == descriptors
     assert not any(group.path.exists() for group in made)
 

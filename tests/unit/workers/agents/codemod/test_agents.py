@@ -14,6 +14,7 @@ from codeconvoy.workers.agents.codemod.agents import make_agent
 from codeconvoy.workers.agents.codemod.roles import EDITORS, REVIEWER, ROLES, TESTER
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, Vote
 from tests.support.contexts import seen
+from tests.support.waits import WAIT_SECONDS
 
 PATH = "pkg/mod.py"
 OLD = b"""import sys, os
@@ -198,7 +199,7 @@ def test_ruff_is_killed_when_the_task_is_cancelled(monkeypatch: pytest.MonkeyPat
     )
 
     def started() -> int:
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + WAIT_SECONDS
         while not (tmp_path / "pid").exists():
             assert time.monotonic() < deadline
             time.sleep(0.005)

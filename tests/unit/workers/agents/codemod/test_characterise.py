@@ -9,6 +9,7 @@ import pytest
 
 from codeconvoy.schemas.job.test_paths import test_path_for as path_for
 from codeconvoy.workers.agents.codemod.characterise import characterise
+from tests.support.waits import WAIT_SECONDS
 
 MODULE = '''"""Doc."""
 import enum
@@ -113,7 +114,7 @@ def write_tests(root: Path, path: str, text: str) -> str:
 
 def run(root: Path, *command: str) -> subprocess.CompletedProcess[str]:
     argv = [sys.executable, "-B", *command]
-    return subprocess.run(argv, cwd=root, capture_output=True, text=True, check=False, timeout=60)
+    return subprocess.run(argv, cwd=root, capture_output=True, text=True, check=False, timeout=WAIT_SECONDS)
 
 
 def verdict(tmp_path: Path, text: str) -> str:

@@ -20,10 +20,10 @@ from codeconvoy.workers.bus.kafka.consumer import KafkaConsumer
 from codeconvoy.workers.bus.protocol import Committed, TopicPartition
 from tests.support.group_members import Listener
 from tests.support.ports import CLOSED
+from tests.support.waits import WAIT_SECONDS
 
 API_VERSIONS, METADATA = 18, 3
 UNSUPPORTED_VERSION = 35
-SECONDS = 60.0
 _HOST = b"127.0.0.1"
 PARTITION = KafkaPartition("t", 0)
 
@@ -102,7 +102,7 @@ def test_a_member_that_never_finds_its_broker_again_is_given_up(
 
     async def go() -> None:
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
-        async with asyncio.timeout(SECONDS):
+        async with asyncio.timeout(WAIT_SECONDS):
             while broker.answers < 3:  # it is known
                 await member.poll(1, 0.1)
             broker.is_listed = False

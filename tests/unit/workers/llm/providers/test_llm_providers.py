@@ -36,6 +36,7 @@ from tests.support.llm_server import (
 )
 from tests.support.llm_shapes import APIS, Said
 from tests.support.provider_requests import KEY, REQUEST, SCHEMA, Make, ask, using
+from tests.support.waits import WAIT_SECONDS
 
 streamed = pytest.mark.parametrize("make", list(map(Make, APIS)), ids=str)
 every = pytest.mark.parametrize(
@@ -198,7 +199,7 @@ def test_silence_ends_a_call_long_before_its_deadline(make: Make, fault: Fault) 
         with pytest.raises(CallFailed) as caught:
             ask(make(server.url, idle_seconds=0.3), request)
         assert caught.value.failure is Failure.TIMEOUT and caught.value.retryable
-        assert server.closed_by_client.wait(10)
+        assert server.closed_by_client.wait(WAIT_SECONDS)
 
 
 @every
@@ -247,7 +248,7 @@ def test_a_server_that_hangs_ends_at_the_deadline(make: Make) -> None:
                 ask(make(server.url), request)
             assert caught.value.failure is Failure.TIMEOUT and caught.value.retryable
             if server.hangs.is_set():
-                assert server.closed_by_client.wait(10)
+                assert server.closed_by_client.wait(WAIT_SECONDS)
                 return
     raise AssertionError("the server was never reached")
 

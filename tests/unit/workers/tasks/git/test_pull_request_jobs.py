@@ -8,7 +8,7 @@ from tests.support.daily_jobs import daily_jobs, texts_of
 from tests.support.git_repos import commit, git, repository
 from tests.support.github_stub import github_stub
 
-pytestmark = [pytest.mark.node, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.node
 PR = {"pull_request": PullRequestSpec()}
 
 

@@ -1,0 +1,70 @@
+"""How `tests.run` counts, with the real pytest on a small project."""
+
+import os
+import textwrap
+
+import pytest
+
+from tests import run
+from tests.support.pages import ROOT
+
+TESTS = """
+    import os, pytest
+
+    def test_plain(): pass
+
+    @pytest.mark.redis
+    def test_server(): pass
+
+    @pytest.mark.redis
+    @pytest.mark.node
+    def test_outside(): pass
+"""
+
+
+@pytest.fixture
+def summary(tmp_path, monkeypatch):
+    def summarize(selection, more="", options=()):
+        (tmp_path / "tests/unit").mkdir(parents=True)
+        (tmp_path / "tests/unit/test_it.py").write_text(textwrap.dedent(TESTS) + textwrap.dedent(more))
+        monkeypatch.chdir(tmp_path)
+        plugins = "xdist.plugin,tests.support.markers,tests.support.results"
+        environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_PLUGINS": plugins}
+        environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+        suites = run.Suites(tmp_path, ("-m", run.SELECTIONS[selection]), environment)
+        suites.run({"unit": options})
+        return list(run.summary(suites.results(), selection, 0))
+
+    return summarize
+
+
+@pytest.mark.parametrize("options", [(), ("-n", "2")])
+def test_the_tests_that_were_left_out_are_named_with_their_target(summary, options):
+    assert summary("quick", options=options)[-3:] == [
+        "left to `make test`: 1 tests that need redis (1)",
+        "left to `make test-all`: 1 tests that need node (1)",
+        "1 passed, 0 failed in 0 s",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("more", "message", "counts"),
+    [
+        ("def test_it(): pytest.skip()", "it was skipped", "2 passed, 1 failed"),
+        ("def test_it(): os.kill(os.getpid(), 9)", "SIGKILL, and 1 tests did not run", "2 passed, 1 failed"),
+        ("def test_it(request): request.addfinalizer(lambda: 1 / 0)", "by zero", "2 passed, 1 failed"),
+        ("import missing", "No module named", "0 passed, 1 failed"),
+        (
+            """
+            @pytest.fixture
+            def redis_server(): pass
+            def test_it(request): request.getfixturevalue("redis_server")
+            """,
+            "lacks the marker redis",
+            "2 passed, 1 failed",
+        ),
+    ],
+)
+def test_whatever_does_not_pass_is_a_failure(summary, more, message, counts):
+    lines = summary("test", more)
+    assert message in lines[lines.index("\nfailures") + 1] and lines[-1].startswith(counts)

@@ -1,8 +1,8 @@
 """A user without `convoy up`, Java, Maven, Docker or Redis: runs jobs, stops them, and comes back."""
 
 import json
+import os
 import signal
-from pathlib import Path
 
 import pytest
 
@@ -26,11 +26,8 @@ class User:
     def __init__(self, home, mirror):
         self.mirror, self.commands = mirror, []
         self.repository = home / ("a long päth " * 9).strip()
-        for directory in (self.repository, home / "bin", home / "agent"):
+        for directory in (self.repository, home / "agent"):
             directory.mkdir()
-        for program in Path("/usr/bin").iterdir():
-            if program.name not in ("java", "mvn", "docker", "redis-server", "valkey-server"):
-                (home / "bin" / program.name).symlink_to(program)
         (agent := home / "agent" / "script").write_text(AGENT)
         agent.chmod(0o755)
         (home / "roles.toml").write_text(
@@ -44,7 +41,7 @@ class User:
         self.environment = {
             "HOME": str(home),
             "LANG": "C.UTF-8",
-            "PATH": str(home / "bin"),
+            "PATH": os.environ["PATH"],  # it has no Java, Maven, Docker or Redis
             "MVNW_REPOURL": mirror.url,
             "CONVOY_ROLES": str(home / "roles.toml"),
             "CONVOY_PARTITIONS": "2",

@@ -8,16 +8,17 @@ import sys
 import pytest
 
 from tests.bench.__main__ import ALL
+from tests.support.waits import WAIT_SECONDS
 
-SECONDS = 240.0
+NAMES = [pytest.param(name, marks=[pytest.mark.browser] if name == "board" else []) for name in ALL]
 
 
-@pytest.mark.parametrize("name", ALL)
+@pytest.mark.parametrize("name", NAMES)
 def test_a_benchmark_measures_something(name: str, kafka: str, redis_server: str) -> None:
     command = (sys.executable, "-m", "tests.bench", name, "--scale", "0", "-o", "json")
     environment = {**os.environ, "CONVOY_TEST_KAFKA": kafka, "CONVOY_TEST_REDIS": redis_server}
     done = subprocess.run(
-        command, env=environment, capture_output=True, text=True, check=False, timeout=SECONDS
+        command, env=environment, capture_output=True, text=True, check=False, timeout=WAIT_SECONDS
     )
     assert done.returncode == 0, done.stderr
     values = [json.loads(line)["value"] for line in done.stdout.splitlines()]

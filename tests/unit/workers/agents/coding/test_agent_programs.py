@@ -119,8 +119,8 @@ def test_a_login_stands_for_the_key_and_is_checked(name: str, tmp_path: Path) ->
     (tmp_path / login.files[0]).write_text("a login")
     agent, key = coding_agent(using, {})
     assert (key, agent.has_internet) == ("", True)
-    start = start_of(agent.preset, PresetValues(url="", key="convoy", model="", message="do it"))
-    assert not any("convoy" in text for text in (*start.argv, *start.environment.values()))
+    start = start_of(agent.preset, PresetValues(url="", key="the-placeholder", model="", message="do it"))
+    assert not any("the-placeholder" in text for text in (*start.argv, *start.environment.values()))
     with pytest.raises(BadInput, match="has run out") as caught:
         check_program(agent)
     assert login.renew in caught.value.remedy

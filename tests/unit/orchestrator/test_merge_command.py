@@ -104,6 +104,8 @@ def driven(tmp_path: Path, ours: bytes, theirs: bytes, path: str = "a.py") -> Pa
     repo = repository(tmp_path / "repo", {path: BASE, ".gitattributes": b"*.py merge=convoy\n"})
     program = " ".join(PROGRAM)
     git(repo, "config", "merge.convoy.driver", f"{program} %O %A %B --path=%P --output %A")
+    git(repo, "config", "user.name", "Ann")  # the machine's user may have no identity
+    git(repo, "config", "user.email", "ann@example.org")
     git(repo, "checkout", "--quiet", "-b", "theirs")
     commit(repo, {path: theirs})
     git(repo, "checkout", "--quiet", "-b", "ours", "main")

@@ -32,6 +32,8 @@ class RedisPair:
         """Swap the roles by `FAILOVER`. The address leads to the old primary for `stale_seconds` more."""
         with Redis(HOST, self.primary) as old, Redis(HOST, self.replica) as new:
             until(lambda: old.info("replication").get("slave0", {}).get("state") == "online", "it replicates")
+            # A replica that is online may still be loading, and would then abort the failover.
+            until(lambda: new.info("replication")["master_link_status"] == "up", "the replica is in sync")
             old.execute_command("FAILOVER")
             until(lambda: new.info("replication")["role"] == "master", "the replica is promoted")
         time.sleep(stale_seconds)

@@ -34,6 +34,7 @@ from codeconvoy.workers.bus.protocol import Bus
 from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import Redactor, url_secrets
+from codeconvoy.workers.toolchains.shared_files import read_shared_files
 from codeconvoy.workers.roles.registry import load_roles
 
 FLEET_FILE = "fleet.json"
@@ -161,6 +162,7 @@ def redactor_of(
         *(str(value) for name, value in settings.kafka_options.items() if _SECRET_OPTION.search(name)),
         *(value for name, value in environment.items() if _SECRET_VARIABLE.search(name)),
         *(secret for url in urls if "://" in url for secret in url_secrets(url)),
+        *(text for file in read_shared_files(settings.sandbox_files)[0] for text in file.private_texts),
     ]
     return Redactor(frozenset(filter(None, held)))
 

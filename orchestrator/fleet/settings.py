@@ -17,12 +17,14 @@ from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
+from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
 from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
 from codeconvoy.workers.toolchains.mirrors import WebOrigin
+from codeconvoy.workers.toolchains.shared_files import split_entry
 
 ENV_PREFIX = "CONVOY_"
 DATA_NAME = ".convoy"
@@ -71,6 +73,16 @@ def _check_shown_path(given: str) -> str:
     return path
 
 
+def _check_shared_file(entry: str) -> str:
+    name, given = split_entry(entry)
+    source = os.path.normpath(os.path.expanduser(given))
+    if not os.path.isabs(source):
+        raise ValueError(f"{given!r} must be an absolute path, such as $PWD/{given}")
+    if name and not is_normal(name):
+        raise ValueError(f"{name!r} must be a path from the top of a checkout, such as config/.env")
+    return f"{name}={source}" if name else source
+
+
 def _check_host(host: str) -> str:
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]*", host):
         raise ValueError("each entry must be a host name, without scheme, port or path")
@@ -86,6 +98,7 @@ def _check_url(url: str) -> str:
 
 
 _ShownPath = Annotated[str, AfterValidator(_check_shown_path)]
+_SharedFile = Annotated[str, AfterValidator(_check_shared_file)]
 _Variable = Annotated[str, Field(pattern=r"\A[A-Za-z_]\w*(=.*)?\z")]
 _Host = Annotated[str, AfterValidator(_check_host)]
 _Url = Annotated[str, AfterValidator(_check_url)]
@@ -101,6 +114,8 @@ class SandboxSettings:
     prepared_megabytes: int = PREPARED_MEGABYTES
     submodule_hosts: tuple[str, ...] = ()
     overlay_files: int = OVERLAY_FILES
+    files: tuple[str, ...] = ()
+    agent_downloads: bool = True
 
 
 class Settings(BaseSettings):
@@ -155,7 +170,11 @@ class Settings(BaseSettings):
     sandbox_variables: Annotated[tuple[_Variable, ...], NoDecode, _split_at(",")] = Field((), repr=False)
     """Further variables for sandboxes: NAME passes on the worker's value, NAME=VALUE sets one."""
     sandbox_mirrors: Annotated[tuple[_Url, ...], NoDecode, _split_at(", ")] = Field((), repr=False)
-    """Further package repositories that `prepare` may reach. A login in a URL stays with the worker."""
+    """Further package repositories that `prepare` and agents may reach. Logins stay with the worker."""
+    sandbox_files: Annotated[tuple[_SharedFile, ...], NoDecode, _split_at(":,")] = ()
+    """Ignored files such as `.env` that checkouts get: /PATH inside a clone, or NAME=/PATH for every job."""
+    agent_downloads: bool = True
+    """Coding agents may download from package registries and mirrors."""
     prepared_megabytes: Annotated[int, Field(ge=1)] = PREPARED_MEGABYTES
     """The size limit of all stored results of `prepare`. The least recently used are removed first."""
     overlay_files: Annotated[int, Field(ge=0)] = OVERLAY_FILES
@@ -211,6 +230,8 @@ class Settings(BaseSettings):
             self.prepared_megabytes,
             self.submodule_hosts,
             self.overlay_files,
+            self.sandbox_files,
+            self.agent_downloads,
         )
 
     @property

@@ -19,6 +19,9 @@ def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
         "PATH": toolchains.environment("~agent")["PATH"].split(":"),
         "read-only": ["/usr", *_by_folder(paths)],
         "shown empty": toolchains.hidden,
+        "copied into checkouts, where agents can read them": [
+            f"{one.source} as {one.name}" if one.name else one.source for one in toolchains.shared_files
+        ],
         "variables": sorted(toolchains.variables),
         "settings, without logins": [f"~/{path}" for path in toolchains.settings_files],
         "mirrors": [

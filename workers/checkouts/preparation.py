@@ -99,6 +99,7 @@ class Preparations:
                     os.utime(sandbox.checkout / path, follow_symlinks=False)
             observation = await sandbox.in_thread(Observation, sandbox.checkout, tree)
             await self._execute(run, sandbox)
+            await sandbox.in_thread(sandbox.remove_shared_files)
             try:
                 return await sandbox.in_thread(self._store, run, sandbox.root, observation, older)
             except OSError as error:

@@ -19,6 +19,8 @@ class SandboxPolicy:
     """Run programs even if the sandbox or one of its limits is unavailable."""
     overlay_files: int = OVERLAY_FILES
     """Checkouts with at least this many files are overlays; 0: none is."""
+    agent_downloads: bool = True
+    """Agents without internet access may download from package registries and mirrors."""
 
     def for_project(self, clone: str) -> "SandboxPolicy":
         """Return the policy under which paths into the user's clone lead to the checkout."""

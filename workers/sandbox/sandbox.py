@@ -42,6 +42,7 @@ from codeconvoy.workers.sandbox.namespaces import IMPORT_LAUNCHER, Namespaces, o
 from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.sandbox.session import PipeEnd, Session
+from codeconvoy.workers.toolchains.shared_files import place_files
 
 _PROBE_SECONDS = 120.0
 _REMEDY = "See docs/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
@@ -123,6 +124,7 @@ class Sandbox:
         self._renames, self._callbacks = False, contextlib.ExitStack()
         self._session: Session | None = None
         self._threads: list[asyncio.Future[Any]] = []
+        self._shared: list[str] = []
         if isinstance(made, Namespaces):
             self._stage = STAGE
             self.root = Path(f"/proc/self/fd/{made.root}")
@@ -218,6 +220,7 @@ class Sandbox:
             self._session.close()
         else:
             await self.in_thread(self._fill_home)
+            await self.in_thread(self._add_shared_files)
         given = environment_of(self._stage, self.toolchains, environment or {})
         if self._program is None:
             return await self._launch(_Command(argv, given, stderr, directory=directory, stdio=stdio))
@@ -235,6 +238,21 @@ class Sandbox:
             for path, content, mode in self.toolchains.home_files(inside(places.HOME, self._stage)):
                 if home.obstacle(path) is None:
                     home.write(path, content, mode=mode)
+
+    def _add_shared_files(self) -> None:
+        """Copy the user's ignored files into the checkout. A tracked file is never replaced."""
+        with Directory(self.checkout) as checkout:
+            for path, file in place_files(self.toolchains.shared_files, self.toolchains.project).items():
+                if checkout.obstacle(path) is None:
+                    checkout.write(path, file.content, mode=file.mode)
+                    self._shared.append(path)
+
+    def remove_shared_files(self) -> None:
+        """Remove the user's ignored files from the checkout, before its files are stored."""
+        with Directory(self.checkout) as checkout:
+            for path in self._shared:
+                with contextlib.suppress(IsADirectoryError):  # the program has replaced it
+                    checkout.remove(path)
 
     async def _launch(self, command: "_Command") -> Session:
         """Start the launcher, and wait until it has started the command."""

@@ -28,6 +28,7 @@ from codeconvoy.workers.toolchains.programs import (
     outermost,
     paths_for,
 )
+from codeconvoy.workers.toolchains.shared_files import SharedFile, read_shared_files
 from codeconvoy.workers.toolchains.tool_settings import ToolSettings, read_existing
 
 CERTIFICATE_VARIABLES = (
@@ -60,7 +61,7 @@ class Toolchains:
     paths: tuple[str, ...] = ()
     """Files and directories that are shown read-only, each at its own path."""
     hidden: tuple[str, ...] = ()
-    """Files inside those, or inside the system's directories, that are shown empty."""
+    """Files and folders inside those, or inside the system's directories, that are shown empty."""
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     settings_files: Mapping[str, str] = field(default_factory=dict)
     """Package managers' settings without logins, by their path below the sandbox's home."""
@@ -72,6 +73,8 @@ class Toolchains:
     """The user's clone of the repository that a sandbox works on, if it is on this machine."""
     problems: tuple[str, ...] = ()
     """What had to be left out, each with its remedy."""
+    shared_files: tuple[SharedFile, ...] = ()
+    """Ignored files that are copied into checkouts."""
 
     def environment(self, home: str) -> dict[str, str]:
         """Return the variables, PATH included, for a sandbox whose programs have this home."""
@@ -104,7 +107,8 @@ class Toolchains:
             for path in watched
             if os.path.isabs(path) and os.path.exists(path)
         ]
-        described = [times, self.search_path, dict(self.variables), dict(self.settings_files)]
+        described: list[object] = [times, self.search_path, dict(self.variables), dict(self.settings_files)]
+        described += [(one.source, one.name, one.content.hex()) for one in self.shared_files]
         return sha256(json.dumps(described, sort_keys=True).encode()).hexdigest()
 
 
@@ -116,6 +120,7 @@ def find_toolchains(
     paths: Sequence[str] = (),
     variables: Sequence[str] = (),
     mirrors: Sequence[str] = (),
+    files: Sequence[str] = (),
 ) -> Toolchains:
     """Find the tools and tool settings of a worker's user.
 
@@ -124,10 +129,12 @@ def find_toolchains(
         paths: further files and directories to show.
         variables: further variables, each as `NAME` or `NAME=VALUE`.
         mirrors: URLs of further package repositories.
+        files: ignored files to share, each as `/PATH` or `NAME=/PATH`.
     """
     settings = ToolSettings(environment)
     settings.add_sources(" ".join(mirrors))
-    problems = list(_read_settings(settings))
+    shared_files, unshared = read_shared_files(files)
+    problems = [*_read_settings(settings), *unshared]
     for variable in variables:
         name, has_value, value = variable.partition("=")
         if has_value or name in environment:
@@ -168,6 +175,7 @@ def find_toolchains(
         user_packages=settings.home / ".local",
         web=_web_access(settings, problems),
         problems=tuple(problems),
+        shared_files=shared_files,
     )
 
 

@@ -1,0 +1,102 @@
+"""Files that git ignores and that the worker's user shares with sandboxes, such as `.env`, and their secrets."""
+
+import os
+import re
+import stat
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from codeconvoy.schemas.events import Mode
+from codeconvoy.workers.redact import is_random, spellings, url_secrets
+
+SETTING = "CONVOY_SANDBOX_FILES"
+MAX_SHARED_BYTES = 256 * 1024
+"""The size limit of one file. Every stored text is searched for each of its secrets."""
+_ASSIGNMENT = re.compile(
+    r"""(?P<name>[\w.-]++)["']?[ \t]*[=:][ \t]*"""
+    r"""(?:"(?P<double>[^"\n]*)"|'(?P<single>[^'\n]*)'|(?P<plain>[^\s"'{\[]\S*(?: [^\s#]\S*)*))"""
+)
+_VARIABLE = re.compile(r"(?m)^[ \t]*(?:export )?([A-Z][A-Z\d_]*=.*\S)")
+_SENSITIVE = re.compile(r"(?i)key|secret|token|pass|pwd|credential|salt|auth(?!or)|private|dsn|webhook")
+_SWITCH = re.compile(r"(?i)\d{0,5}|true|false|yes|no|on|off|none|null")
+_WORD = re.compile(r"[\w+/-]+")
+_URL = re.compile(r"""\w+://[^\s"']+""")
+
+
+@dataclass(frozen=True, slots=True)
+class SharedFile:
+    """A file as it was when the worker started."""
+
+    source: str
+    """Its path on the worker's machine."""
+    name: str
+    """Its path in every checkout. If empty, only checkouts of the clone that holds the file get it."""
+    content: bytes = field(repr=False)
+    mode: Mode = Mode.FILE
+
+    @property
+    def secrets(self) -> frozenset[str]:
+        """The values that must not land: those with a name such as `API_KEY`, passwords, and random text."""
+        return frozenset(filter(spellings, _find_secrets(self._text)))
+
+    @property
+    def private_texts(self) -> frozenset[str]:
+        """The texts that must not enter a log: the secrets, and each line that sets a variable."""
+        return self.secrets | set(_VARIABLE.findall(self._text))
+
+    @property
+    def _text(self) -> str:
+        return "" if b"\0" in self.content else self.content.decode("utf-8-sig", "replace")
+
+
+def split_entry(entry: str) -> tuple[str, str]:
+    """Return the name and the source of an entry of the setting: `/PATH`, or `NAME=/PATH`."""
+    name, separator, source = entry.partition("=")
+    return (name, source) if separator and not entry.startswith(("/", "~")) else ("", entry)
+
+
+def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], Sequence[str]]:
+    """Read the files that the setting names. Returns them, and a problem for each that can't be shared."""
+    files, problems = [], []
+    for name, source in map(split_entry, entries):
+        try:
+            files.append(_read(name, source))
+        except (OSError, ValueError) as error:
+            cause = error.strerror if isinstance(error, OSError) else error
+            problems.append(f"'{source}' can't be shared: {cause}. Correct {SETTING}")
+    return tuple(files), problems
+
+
+def place_files(files: Iterable[SharedFile], clone: str) -> Mapping[str, SharedFile]:
+    """Return the files that a checkout of this clone gets, by their paths in it."""
+    inside = f"{os.path.realpath(clone)}/"
+    return {
+        file.name or file.source.removeprefix(inside): file
+        for file in files
+        if file.name or (clone and file.source.startswith(inside))
+    }
+
+
+def _read(name: str, source: str) -> SharedFile:
+    about = os.stat(source)
+    if not stat.S_ISREG(about.st_mode):
+        raise ValueError("it is no regular file")
+    if about.st_size > MAX_SHARED_BYTES:
+        raise ValueError(f"it is over {MAX_SHARED_BYTES // 1024} kB")
+    folder, base = os.path.split(source)  # the file itself may be a symlink that leads out of the clone
+    mode = Mode.EXECUTABLE if about.st_mode & stat.S_IXUSR else Mode.FILE
+    with open(source, "rb") as file:
+        return SharedFile(os.path.join(os.path.realpath(folder), base), name, file.read(), mode)
+
+
+def _find_secrets(text: str) -> Iterator[str]:
+    for found in _ASSIGNMENT.finditer(text):
+        value = found["double"] or found["single"] or found["plain"] or ""
+        if _SENSITIVE.search(found[0]) and not _SWITCH.fullmatch(value):
+            yield value if spellings(value) else found[0]  # a short value alone also occurs in ordinary text
+    yield from filter(is_random, _WORD.findall(text))
+    for url in _URL.findall(text):
+        if passwords := url_secrets(url):
+            yield from (url, *passwords)
+    if len(words := text.split()) == 1 and "=" not in text:  # the file is one password
+        yield words[0]

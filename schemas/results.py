@@ -41,6 +41,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     delivered: int = 0
     """The number of the last message of the user that the agent has read."""
     overlaps: tuple[Overlap, ...] = ()
+    warnings: tuple[str, ...] = ()
+    """Requests of a coding agent that its sandbox has refused, each with the remedy."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

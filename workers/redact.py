@@ -93,6 +93,10 @@ class Redactor:
                 lowered = _lowered(text)
         return text
 
+    def finds_known(self, text: str) -> bool:
+        """Return whether a text holds one of the known secrets."""
+        return any(spelling in text for spelling in self._exact)
+
     def _without_cut_secret(self, shortened: str) -> str:
         """A text that was shortened, such as a title, without the start of a secret at its end."""
         for spelling in self._exact:

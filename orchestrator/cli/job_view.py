@@ -37,6 +37,7 @@ from codeconvoy.orchestrator.jobs.job_results import (
     tests_of,
     trouble_of,
     troubles_of,
+    warnings_of,
 )
 from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds as elapsed_seconds
 from codeconvoy.orchestrator.jobs.spending import budget_line as budget_line
@@ -143,6 +144,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
             for one in state.overlaps
         ],
         "troubles": troubles_of(job),
+        "warnings": warnings_of(job),
         "answers": [
             {"task_id": task_id, "goal": state.task.goal, "answer": answer}
             for task_id, state in job.tasks.items()
@@ -435,6 +437,7 @@ def summary(
         if answer := answer_of(state):
             yield "answer", f"{plain(subject_of(state.task))}: {plain(answer)}"
         yield from zip(("question", ""), question_lines(state), strict=False)
+    yield from (("warning", plain(warning)) for warning in warnings_of(job))
     troubles = troubles_of(job)
     for trouble in [one for one in troubles if one.reason not in job.reason][:TROUBLES_SHOWN]:
         yield "trouble", _short(str(trouble))

@@ -103,7 +103,7 @@ def _coding_agent_handler(
         _preparations(parts),
         proxy,
         parts.writer,
-        RedisActivities(parts.redis, parts.redis_prefix),
+        RedisActivities(parts.redis, parts.redis_prefix, parts.redact),
         parts.agent_id,
         parts.redact,
         UserSetup(os.environ, parts.own_machine),

@@ -160,6 +160,12 @@ def describe_overlap(overlap: Overlap) -> str:
     return f"{overlap.path} ({change}{short_goal(overlap.title)})"
 
 
+def warnings_of(job: JobState) -> list[str]:
+    """Return the requests that the sandboxes of finished agents have refused, each once."""
+    results = (state.result for state in job.tasks.values() if isinstance(state.result, Worked))
+    return list(dict.fromkeys(warning for result in results for warning in result.warnings))
+
+
 def files_taken_back(job: JobState) -> dict[str, set[str]]:
     """Return the files from which each task's edits were taken out again."""
     taken_back: dict[str, set[str]] = {}

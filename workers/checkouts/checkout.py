@@ -30,6 +30,7 @@ from codeconvoy.workers.checkouts.listing import Listing, list_files
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.checkouts.replacement import replace_files
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, Move, plan_move, with_edits
 from codeconvoy.workers.sandbox.access_times import TICK_SECONDS, Reads, records_reads
@@ -112,6 +113,8 @@ class Checkout:
             overlay: what is mounted at the directory. Only the difference from its layer is written.
         """
         self.path, self._tree, self._newer, self._overlay = path, tree, newer, overlay
+        self.secrets = SharedSecrets(tree)
+        """What must not be among the edits. The caller replaces it if the sandbox has shared files."""
         are_recorded = records_reads(path, time.time_ns())
         written, self._template, index = tree.write(path, overlay.layer if overlay else None)
         self._commit = tree.commit()
@@ -231,6 +234,9 @@ class Checkout:
         with Directory(self.path) as directory:
             self._index.read(directory)
             listing = list_files(directory, self._tree.files, self._index, overlay)
+        for path in self.secrets.paths:
+            if path not in self._tree.files:
+                listing.files.pop(path, None)
         self._reads.note(listing.files, self.snapshot, overlay.opened.take() if overlay else {})
         if overlay is not None:
             self._reads.watch_new(listing.files, overlay.layer.files)
@@ -289,7 +295,11 @@ class Checkout:
                 if after == known:
                     if time.time_ns() - about.st_ctime_ns > TICK_SECONDS * 10**9:
                         self._stamps[path] = _Stamp(about.st_ino, about.st_ctime_ns)
-                elif obstacle := listing.obstacle(path) or reader.obstacle(path, after, content):
+                elif (
+                    obstacle := listing.obstacle(path)
+                    or reader.obstacle(path, after, content)
+                    or self.secrets.obstacle(path, content)
+                ):
                     left_out[path] = obstacle
                 elif length > room:
                     left_out[path] = TOO_LARGE

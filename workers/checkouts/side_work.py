@@ -41,6 +41,8 @@ def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequenc
                             _content(objects, before),
                             FileChange(path, before, after, _content(objects, after)),
                         )
+                        if checkout.secrets.obstacle(path, change.content or b""):
+                            continue  # it could not land, and must not be stored as a patch
                         if not _is_applied(checkout, edited.get(path), base, change):
                             found[path, after] = _left_out(path, f"in {place}", _patch(store, base, change))
             except UnreadableObject:

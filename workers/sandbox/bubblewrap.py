@@ -114,7 +114,11 @@ def _host_arguments(view: HostView) -> Iterator[str]:
     for number, name in enumerate(view.read_only):
         yield from ("--ro-bind", f"{STAGE}/{places.READ_ONLY}/{number}", name)
     for name in view.hidden:
-        yield from ("--ro-bind", f"{STAGE}/{places.LIBRARY}/{EMPTY}", name)
+        empty = f"{STAGE}/{places.LIBRARY}/{EMPTY}"
+        if os.path.isdir(name):  # without the file `history`, `conda run` takes it for no environment
+            yield from ("--tmpfs", name, "--ro-bind", empty, f"{name}/history", "--remount-ro", name)
+        else:
+            yield from ("--ro-bind", empty, name)
     for name in view.links:
         yield from ("--symlink", f"{_INSIDE[places.CHECKOUT]}/{name}", f"{view.project}/{name}")
     if view.project:

@@ -1,7 +1,7 @@
 """The certificate authorities that a sandbox trusts.
 
-To add a login to a request over HTTPS, the worker must be the other end of that connection. So a sandbox
-with such a mirror also trusts an authority of its own, whose key stays with the worker.
+To add a login to a request over HTTPS, or to see that it is a download, the worker must be the other end of
+that connection. Such a sandbox also trusts an authority of its own, whose key stays with the worker.
 """
 
 import contextlib
@@ -10,13 +10,14 @@ import re
 import ssl
 import warnings
 from collections.abc import Iterator
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 
 from codeconvoy.workers.toolchains.mirrors import WebAccess
 
 JAVA_PASSWORD = "changeit"
 """Java needs one to open a trust store, though the store holds nothing secret."""
+_KEPT_CONTEXTS = 32
 _SYSTEM_BUNDLES = (
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -28,21 +29,25 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTI
 class Certificates:
     """The system's authorities, those of the user's tool settings, and if needed the sandbox's own."""
 
-    def __init__(self, web: WebAccess) -> None:
+    def __init__(self, web: WebAccess, *, decrypts_all: bool = False) -> None:
         # Only certificates are copied: a PEM file may hold a private key too.
         self._trusted = list(dict.fromkeys(_read_certificates(*_SYSTEM_BUNDLES, *web.certificates)))
         self._own: list[bytes] = []
-        self.as_server: dict[str, ssl.SSLContext] = {}
-        """For the worker's end of connections to mirrors with a login, by host."""
-        hosts = {one.origin.host for one in web.mirrors if one.authorization and one.origin.scheme == "https"}
-        if hosts:
-            import trustme  # slow to import, and most workers never need it
+        self.as_server = lru_cache(_KEPT_CONTEXTS)(self._issue)
+        """Returns the context for the worker's end of a connection that is meant for a host."""
+        self.has_authority = decrypts_all or any(
+            one.authorization and one.origin.scheme == "https" for one in web.mirrors
+        )
+        if self.has_authority:
+            import trustme  # slow to import, and many processes never need it
 
-            authority = trustme.CA(organization_name="codeconvoy", organization_unit_name="one sandbox")
-            self._own.append(authority.cert_pem.bytes())
-            for host in hosts:
-                self.as_server[host] = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-                authority.issue_cert(host).configure_cert(self.as_server[host])
+            self._authority = trustme.CA(organization_name="codeconvoy", organization_unit_name="one sandbox")
+            self._own.append(self._authority.cert_pem.bytes())
+
+    def _issue(self, host: str) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._authority.issue_cert(host).configure_cert(context)
+        return context
 
     @cached_property
     def as_client(self) -> ssl.SSLContext:

@@ -1,4 +1,4 @@
-"""Lets connections out of a sandbox: to one socket of the worker, and if allowed, to the web.
+"""Lets connections out of a sandbox: to one socket of the worker, to package registries, or to the web.
 
 The worker accepts them on ports of the sandbox's own loopback, so nothing else runs inside, and no program
 in there reaches the host's network by itself.
@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates
+from codeconvoy.workers.sandbox.downloads import DownloadRules
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.streams import Streams, join
 from codeconvoy.workers.sandbox.web_proxy import WebProxy
@@ -22,6 +23,8 @@ MAX_HEADER_BYTES = 16 * 1024
 _HERE = "127.0.0.1"
 _SOCKET_PORT, _PROXY_PORT = 61001, 61002
 """Above the ports that the kernel gives to clients."""
+_FROM_CACHES = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_prefer_offline": "true"}
+"""If downloads are off, the tools must still work with what `prepare` has left."""
 
 
 class Forwarding:
@@ -52,14 +55,31 @@ class Forwarding:
         Returns:
             The variables by which programs find the way.
         """
+        return await self._start_proxy(refused, None)
+
+    async def to_registries(self) -> dict[str, str]:
+        """Let programs download from package registries and the user's mirrors, if the policy allows that.
+
+        Returns:
+            The variables by which programs find the way.
+        """
+        policy = self._sandbox.policy
+        if not self._sandbox.is_walled:  # programs have the worker's network
+            return {}
+        rules = DownloadRules(policy.toolchains.web, is_enabled=policy.agent_downloads)
+        variables = await self._start_proxy(policy.refused, rules)
+        variables["npm_config_update_notifier"] = "false"
+        return variables if policy.agent_downloads else variables | _FROM_CACHES
+
+    async def _start_proxy(self, refused: Collection[str], downloads: DownloadRules | None) -> dict[str, str]:
         web = self._sandbox.toolchains.web
-        certificates = await asyncio.to_thread(Certificates, web)
-        proxy = WebProxy(web, certificates, refused, self.failures)
+        certificates = await asyncio.to_thread(Certificates, web, decrypts_all=downloads is not None)
+        proxy = WebProxy(web, certificates, refused, self.failures, downloads)
         port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
         # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
         for origin in {one.origin.port: one.origin for one in web.mirrors if one.origin.is_local}.values():
-            is_decrypted = origin.scheme == "https" and web.has_login(origin)
-            context = certificates.as_server[origin.host] if is_decrypted else None
+            is_decrypted = origin.scheme == "https" and proxy.reads_requests(origin)
+            context = certificates.as_server(origin.host) if is_decrypted else None
             await self._serve(partial(proxy.serve_mirror, origin), self._sandbox.listen(origin.port), context)
         return await asyncio.to_thread(self._variables, port, certificates)
 
@@ -74,7 +94,7 @@ class Forwarding:
             )
         java = [f"-D{scheme}.proxyHost={_HERE} -D{scheme}.proxyPort={port}" for scheme in ("http", "https")]
         java.append("-Daether.connector.http.useSystemProperties=true")  # Maven 3.9 ignores them otherwise
-        if certificates.as_server:
+        if certificates.has_authority:
             store = sandbox.add_to_library("certificates.p12", certificates.java_store())
             java.append(
                 f"-Djavax.net.ssl.trustStore={store} -Djavax.net.ssl.trustStorePassword={JAVA_PASSWORD}"

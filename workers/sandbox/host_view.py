@@ -10,6 +10,7 @@ from pathlib import Path
 
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.toolchains.programs import (
+    CONDA_RECORDS,
     SYSTEM,
     directories_of,
     holds_home,
@@ -30,7 +31,7 @@ class HostView:
 
     read_only: Sequence[str]
     hidden: Sequence[str]
-    """Files that are shown empty."""
+    """Files and folders that are shown empty."""
     project: str = ""
     """The path of the user's clone. An editable install or the PATH may lead there, and must arrive at the
     checkout instead."""
@@ -49,7 +50,9 @@ def view_of(toolchains: Toolchains, further: Sequence[str], checkout: Path) -> H
             paths = [path for path in paths if not _is_source(Path(path), project, directory)]
         read_only = outermost((*interpreter_directories(), *paths, *further))
         shown = (*SYSTEM, *read_only)
-        hidden = [path for path in toolchains.hidden if is_below(path, shown) and os.path.isfile(path)]
+        hidden = [path for path in toolchains.hidden if is_below(path, shown) and os.path.exists(path)]
+        # The worker's own Python may be conda's, too.
+        hidden += [path for path in read_only if Path(path).name == CONDA_RECORDS and path not in hidden]
         if not project or is_below(project, (*shown, *_OWN)):
             return HostView(read_only, hidden)
         mounts = [os.path.relpath(path, project) for path in read_only if is_below(path, [project])]

@@ -1,10 +1,12 @@
-"""The HTTP proxy between a sandbox and the web. It judges each address, and adds the logins of mirrors.
+"""The HTTP proxy between a sandbox and the web. It judges each request, and adds the logins of mirrors.
 
 Programs use a mirror's real URL, so their lock files are the same as in the user's shell.
 """
 
 import asyncio
 import contextlib
+import json
+import re
 from collections.abc import Collection, Iterator
 from http import HTTPStatus
 from urllib.parse import urlsplit
@@ -13,33 +15,53 @@ import h11
 
 from codeconvoy.workers.sandbox.addresses import permitted_address
 from codeconvoy.workers.sandbox.certificates import Certificates
+from codeconvoy.workers.sandbox.downloads import DownloadRules
 from codeconvoy.workers.sandbox.streams import Streams, copy_stream, join
-from codeconvoy.workers.toolchains.mirrors import WebAccess, WebOrigin, login_in
+from codeconvoy.workers.toolchains.mirrors import DEFAULT_PORTS, WebAccess, WebOrigin, login_in
 
 CONNECT_SECONDS = 20.0
-_MAX_FAILURES = 3
+_MAX_FAILURES = 5
+_MAX_REASON_CHARS = 500
 _MAX_BODY_BYTES = 1024**2
 _END_OF_HEAD = b"\r\n\r\n"
 _REPLACED = (b"host", b"connection", b"keep-alive", b"upgrade", b"proxy-connection", b"proxy-authorization")
 _DOWNLOAD_HEADERS = (b"accept", b"if-", b"range", b"user-agent", b"cache-control", b"git-protocol")
 """Prefixes of the headers sent with a login. Others could change the request's method or path."""
+_QUERY_HEADERS = (b"authorization", b"content-type", b"content-length", b"content-encoding")
+"""Further headers that a sandbox without internet access may send."""
+_LOCATION = re.compile(rb"(?is)\A\S+ 3\d\d\b.*?\r\nlocation:[ \t]*(\S+)")
+_CONNECTION = re.compile(rb"(?i)\r\n(?:connection|keep-alive):[^\r]*")
+_INTERIM = re.compile(rb"\S+ 1\d\d\b")
 
 
 class _RefusalError(Exception):
     """The proxy answers a request itself."""
 
-    def __init__(self, status: HTTPStatus, reason: str) -> None:
-        self.status, self.reason = status, reason
+    def __init__(self, status: HTTPStatus, reason: str, *, as_json: bool = False) -> None:
+        self.status, self.reason, self.as_json = status, reason, as_json
 
 
 class WebProxy:
     """Serves the connections of one sandbox."""
 
     def __init__(
-        self, web: WebAccess, certificates: Certificates, refused: Collection[str], failures: list[str]
+        self,
+        web: WebAccess,
+        certificates: Certificates,
+        refused: Collection[str],
+        failures: list[str],
+        downloads: DownloadRules | None = None,
     ) -> None:
-        """Never reach the `refused` hosts, and append the first reasons of failed requests to `failures`."""
+        """Never reach the `refused` hosts, and append the first reasons of failed requests to `failures`.
+
+        With `downloads`, only requests that these rules allow are sent. Otherwise the whole web is open.
+        """
         self._web, self._certificates, self._refused, self._failures = web, certificates, refused, failures
+        self._downloads = downloads
+
+    def reads_requests(self, origin: WebOrigin) -> bool:
+        """Return whether the proxy is the other end of connections to a server, instead of a tunnel."""
+        return self._downloads is not None or self._web.has_login(origin)
 
     async def serve(self, client: Streams) -> None:
         """Serve a connection to the proxy's port."""
@@ -52,21 +74,28 @@ class WebProxy:
                 await self._forward(client, request, WebOrigin.of(url), target)
                 return
             origin = WebOrigin.of(f"https://{url}")
-            if self._web.has_login(plain := origin._replace(scheme="http")):  # Node.js tunnels plain HTTP too
+            plain = origin._replace(scheme="http")  # Node.js tunnels plain HTTP too
+            is_plain = plain.port == DEFAULT_PORTS["http"] or any(
+                one.origin == plain for one in self._web.mirrors
+            )
+            if is_plain and self.reads_requests(plain):
                 origin = plain
-            server = None if self._web.has_login(origin) else await self._tunnel(origin)
+            # The refusal itself follows inside the connection: few clients show the answer to CONNECT.
+            if self._downloads is not None and (reason := self._downloads.judge_server(origin)):
+                self._note_failure(reason)
+            server = None if self.reads_requests(origin) else await self._tunnel(origin)
             client[1].write(b"HTTP/1.1 200 Connected\r\n\r\n")
             if server is not None:
                 await join(client, server)
                 return
             if origin.scheme == "https":
-                await client[1].start_tls(self._certificates.as_server[origin.host])
+                await client[1].start_tls(self._certificates.as_server(origin.host))
             await self.serve_mirror(origin, client)
 
     async def serve_mirror(self, origin: WebOrigin, client: Streams) -> None:
-        """Serve a connection that is meant for a mirror. If that has a login, TLS is already removed."""
+        """Serve a connection that is meant for a mirror. If its requests are read, TLS is already removed."""
         with self._answering_refusals(client):
-            if self._web.has_login(origin):
+            if self.reads_requests(origin):
                 request = await _read_request(client)
                 await self._forward(client, request, origin, request.target.decode())
             else:
@@ -77,23 +106,36 @@ class WebProxy:
         if not target.startswith("/") or request.method == b"TRACE":  # its response would echo a login
             raise ValueError(target)
         headers = [(name, value) for name, value in request.headers if name not in _REPLACED]
+        if self._downloads is not None:
+            if reason := self._downloads.judge_request(request.method.decode(), origin, target):
+                await _discard_body(client, dict(headers))
+                as_json = b"json" in dict(headers).get(b"accept", b"") or b"npm-command" in dict(headers)
+                raise _RefusalError(HTTPStatus.FORBIDDEN, reason, as_json=as_json)
+            allowed = (*_DOWNLOAD_HEADERS, *_QUERY_HEADERS, b"transfer-encoding")
+            headers = [(name, value) for name, value in headers if name.startswith(allowed)]
         if login := self._web.authorization_for(request.method.decode(), origin, target):
             headers = [(name, value) for name, value in headers if name.startswith(_DOWNLOAD_HEADERS)]
             headers.append((b"Authorization", login.encode()))
         headers += [(b"Host", origin.authority.encode()), (b"Connection", b"close")]
         proxy = self._web.proxy_for(origin) if origin.scheme == "http" else ""
-        if proxy:  # most proxies allow CONNECT for port 443 only
-            target = f"http://{origin.authority}{target}"
-            headers += _proxy_login(proxy)
-        head = _encode(request.method, target, headers)
+        # Most proxies allow CONNECT for port 443 only.
+        head = _encode(
+            request.method, f"{origin}{target}" if proxy else target, headers + _proxy_login(proxy)
+        )
         server = await self._connect(origin) if proxy else await self._tunnel(origin)
         with contextlib.closing(server[1]):
             if origin.scheme == "https":
                 with _reaching(origin):
                     await server[1].start_tls(self._certificates.as_client, server_hostname=origin.host)
             server[1].write(head)
-            if login or proxy:  # no further request may follow on a connection that has the worker's rights
+            # No further request may follow on a connection that has the worker's rights, or was judged once.
+            if login or proxy or self._downloads is not None:
                 server[1].write(await _read_body(client, dict(headers)))
+                with _reaching(origin):
+                    response = await _read_response_head(server)
+                if self._downloads is not None and (location := _LOCATION.match(response)):
+                    self._downloads.allow_redirect(origin, target, location[1].decode("latin-1"))
+                client[1].write(response)
                 await copy_stream(server[0], client[1])
             else:
                 await join(client, server)
@@ -141,9 +183,13 @@ class WebProxy:
         except (ValueError, h11.ProtocolError):
             client[1].write(_response(HTTPStatus.BAD_REQUEST, "the request is malformed"))
         except _RefusalError as refusal:
-            if refusal.reason not in self._failures and len(self._failures) < _MAX_FAILURES:
-                self._failures.append(refusal.reason)
-            client[1].write(_response(refusal.status, refusal.reason))
+            self._note_failure(refusal.reason)
+            client[1].write(_response(refusal.status, refusal.reason, as_json=refusal.as_json))
+
+    def _note_failure(self, reason: str) -> None:
+        reason = reason[:_MAX_REASON_CHARS]
+        if reason not in self._failures and len(self._failures) < _MAX_FAILURES:
+            self._failures.append(reason)
 
 
 @contextlib.contextmanager
@@ -172,9 +218,24 @@ async def _read_body(client: Streams, headers: dict[bytes, bytes]) -> bytes:
     length = int(headers.get(b"content-length", 0))
     if b"transfer-encoding" in headers or length > _MAX_BODY_BYTES:
         raise _RefusalError(
-            HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "large or chunked uploads through a proxy need HTTPS"
+            HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+            "no large or chunked upload is forwarded to this server",
         )
     return await client[0].readexactly(length)
+
+
+async def _discard_body(client: Streams, headers: dict[bytes, bytes]) -> None:
+    """Read the body of a refused request. Most clients read no response until they have sent it."""
+    left = int(headers.get(b"content-length", 0))
+    while left > 0 and (chunk := await client[0].read(min(left, _MAX_BODY_BYTES))):
+        left -= len(chunk)
+
+
+async def _read_response_head(server: Streams) -> bytes:
+    """Read the head of the final response, and make it announce the end of the connection."""
+    while _INTERIM.match(head := await server[0].readuntil(_END_OF_HEAD)):
+        pass
+    return _CONNECTION.sub(b"", head.removesuffix(_END_OF_HEAD)) + b"\r\nConnection: close" + _END_OF_HEAD
 
 
 def _encode(method: bytes, target: str, headers: list[tuple[bytes, bytes]]) -> bytes:
@@ -185,7 +246,12 @@ def _proxy_login(proxy: str) -> list[tuple[bytes, bytes]]:
     return [(b"Proxy-Authorization", login.encode())] if (login := login_in(proxy)) else []
 
 
-def _response(status: HTTPStatus, reason: str) -> bytes:
-    body = f"codeconvoy: {reason}\n".encode()
-    head = f"HTTP/1.1 {status} {status.phrase}\r\nConnection: close\r\nContent-Length: {len(body)}"
+def _response(status: HTTPStatus, reason: str, *, as_json: bool = False) -> bytes:
+    """Return a refusal. npm shows the field `error` of JSON; git, Go and Cargo show plain text."""
+    text = f"codeconvoy: {reason}"
+    body = (json.dumps({"error": text}) if as_json else text).encode() + b"\n"
+    head = (
+        f"HTTP/1.1 {status} {status.phrase}\r\nConnection: close\r\nContent-Length: {len(body)}\r\n"
+        f"Content-Type: {'application/json' if as_json else 'text/plain; charset=utf-8'}"
+    )
     return head.encode() + _END_OF_HEAD + body

@@ -1,9 +1,12 @@
 """Tries a job's `prepare` and check on the files that the job begins with."""
 
+from dataclasses import replace
+
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.tasks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
+from codeconvoy.workers.tasks.ignored_files import describe_used, find_used_files, sharing_remedy
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 
 CHECK_SECONDS = 180.0
@@ -61,6 +64,10 @@ async def run_preflight(
         packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
         found = diagnose_check(check, code, output, packages, is_prepared=bool(prepare))
         executed, remedy = found.has_started or outcome.tests_passed > 0, missing + found.remedy
+        used = await find_used_files(commands, tree, prepare, check, seconds) if found.has_started else ()
+        if used:
+            found = replace(found, cause=f"{describe_used(used)}: {found.cause}")
+            executed, remedy = outcome.tests_passed > 0, missing + sharing_remedy(commands, tree, used)
         what = "fails before any change" if executed else "can't start"
         reason = f"the check {what} (exit status {code}): {found.cause}"
         if outcome.junit is not None and outcome.junit.problem:

@@ -13,7 +13,8 @@ PUBLIC_REGISTRIES = frozenset(
     {
         *("pypi.org", "files.pythonhosted.org", "registry.npmjs.org", "registry.yarnpkg.com"),
         *("proxy.golang.org", "sum.golang.org", "index.crates.io", "static.crates.io"),
-        *("repo.maven.apache.org", "repo1.maven.org"),
+        *("repo.maven.apache.org", "repo1.maven.org", "plugins.gradle.org", "services.gradle.org"),
+        *("crates.io", "repo.yarnpkg.com", "rubygems.org", "index.rubygems.org", "api.nuget.org"),
     }
 )
 """The package managers' defaults. A company's DNS may point these names to a cache with a private address."""
@@ -55,6 +56,9 @@ class WebOrigin(NamedTuple):
         """Whether the server is on the worker's own loopback."""
         return self.host in ("localhost", "127.0.0.1")
 
+    def __str__(self) -> str:
+        return f"{self.scheme}://{self.authority}"
+
 
 @dataclass(frozen=True, slots=True)
 class Mirror:
@@ -73,7 +77,7 @@ class Mirror:
         return cls(WebOrigin.of(url), f"{path.rstrip('/')}/", authorization or login_in(url))
 
     def __str__(self) -> str:
-        return f"{self.origin.scheme}://{self.origin.authority}{self.path}"
+        return f"{self.origin}{self.path}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +91,7 @@ class WebAccess:
     """Files with certificate authorities that the user's tools trust."""
 
     def is_mirror(self, origin: WebOrigin) -> bool:
-        """Return whether a server may be reached even if its address is private."""
+        """Return whether a server is a registry or a mirror. It is reached even if its address is private."""
         if origin.host in PUBLIC_REGISTRIES and origin.port == DEFAULT_PORTS["https"]:
             return True
         return any(mirror.origin.address == origin.address for mirror in self.mirrors)

@@ -14,6 +14,9 @@ SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
 """Directories of the host that every sandbox shows."""
 MAX_SINGLE_PROGRAMS = 200
 """Programs in one directory that can be shown one by one. Each takes a mount."""
+CONDA_RECORDS = "conda-meta"
+"""Holds an environment's stored variables, and the logins of channels in its history and packages' URLs."""
+_CONDA_ENVIRONMENTS = ("", "envs/*/", "versions/*/", "versions/*/envs/*/")
 _MAX_LINKS = 40
 _PROGRAM_FOLDERS = ("bin", "sbin", "shims", "condabin")
 _LIBRARIES = ("lib", "lib64", "libexec", "include")
@@ -21,7 +24,7 @@ _FOLDERS_BY_MARKER: Mapping[str, tuple[str, ...]] = {
     "pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src"),  # Go
     "bin/java": ("conf", "jmods", "jre", "release"),
     "bin/m2.conf": ("boot", "conf/logging", "conf/toolchains.xml"),  # Maven
-    "conda-meta": ("conda-meta", "share", "ssl", "go", "*-conda-linux-gnu"),
+    CONDA_RECORDS: (CONDA_RECORDS, "share", "ssl", "go", "*-conda-linux-gnu"),
     "Cellar": ("Cellar", "opt", "share"),  # Homebrew
     "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, nodenv
     "bin/cmake": ("share/cmake*",),
@@ -32,6 +35,7 @@ _HIDDEN = (
     *(".env", ".env.*", ".netrc", ".npmrc", ".pypirc", ".git-credentials", "credentials", "credentials.*"),
     *("config.toml", "pip.conf", "etc/npmrc", "conf/settings.xml", "*.key", "id_rsa", "id_ed25519"),
     *("versions/*/pip.conf", "versions/*/envs/*/pip.conf", "versions/*/etc/npmrc", "plugins/*/.git/config"),
+    *(".condarc", "condarc", "pkgs/urls", "pkgs/urls.txt", "versions/*/.condarc", "versions/*/pkgs/urls*"),
     # No secret: this hook rewrites pyenv's read-only shims after `pip install`, and would fail the command.
     "pyenv.d/exec/pip-rehash.bash",
 )
@@ -110,9 +114,10 @@ def needed_by(programs: Iterable[Path]) -> set[Path]:
 
 
 def find_secrets(folder: Path) -> Iterator[Path]:
-    """Yield the files in and beside a directory of programs that a sandbox must see empty."""
+    """Yield the files and folders in and beside a directory of programs that a sandbox must see empty."""
     for place in (folder, folder.parent):
         yield from (path for path in matching(place, _HIDDEN) if _is_data(path) or path.suffix == ".bash")
+        yield from matching(place, [f"{prefix}{CONDA_RECORDS}/" for prefix in _CONDA_ENVIRONMENTS])
     if not is_below(folder, SYSTEM):
         for path in filter(_is_data, matching(folder, ["*"])):
             # With a umask of 077 all files are private, and the directory too.

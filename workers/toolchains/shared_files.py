@@ -1,4 +1,4 @@
-"""Files that git ignores and that the worker's user shares with sandboxes, such as `.env`, and their secrets."""
+"""The ignored files that the worker's user shares with sandboxes, such as `.env`, and their secrets."""
 
 import os
 import re
@@ -20,6 +20,8 @@ _VARIABLE = re.compile(r"(?m)^[ \t]*(?:export )?([A-Z][A-Z\d_]*=.*\S)")
 _SENSITIVE = re.compile(r"(?i)key|secret|token|pass|pwd|credential|salt|auth(?!or)|private|dsn|webhook")
 _SWITCH = re.compile(r"(?i)\d{0,5}|true|false|yes|no|on|off|none|null")
 _WORD = re.compile(r"[\w+/-]+")
+_UNBROKEN = re.compile(r"[A-Za-z\d]{12}")
+"""Keys have such a part. Versions and names of hosts or models may look random too, but have none."""
 _URL = re.compile(r"""\w+://[^\s"']+""")
 
 
@@ -94,7 +96,7 @@ def _find_secrets(text: str) -> Iterator[str]:
         value = found["double"] or found["single"] or found["plain"] or ""
         if _SENSITIVE.search(found[0]) and not _SWITCH.fullmatch(value):
             yield value if spellings(value) else found[0]  # a short value alone also occurs in ordinary text
-    yield from filter(is_random, _WORD.findall(text))
+    yield from (word for word in _WORD.findall(text) if _UNBROKEN.search(word) and is_random(word))
     for url in _URL.findall(text):
         if passwords := url_secrets(url):
             yield from (url, *passwords)

@@ -10,6 +10,7 @@ from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.redact import BY_SHAPE, Redact
 
 KEEP_SECONDS = 60
 POLL_SECONDS = 0.2
@@ -44,11 +45,12 @@ _ACTIVITIES = msgspec.msgpack.Decoder(Activity)
 class RedisActivities:
     """Writes and reads what agents do, by task."""
 
-    def __init__(self, redis: Redis, prefix: str) -> None:
-        self._redis, self._prefix = redis, prefix
+    def __init__(self, redis: Redis, prefix: str, redact: Redact = BY_SHAPE) -> None:
+        self._redis, self._prefix, self._redact = redis, prefix, redact
 
     async def write(self, task_id: str, activity: Activity) -> None:
         """Write what the agent of a task does now. If Redis is unavailable nobody sees it, that is all."""
+        activity = msgspec.structs.replace(activity, step=self._redact(activity.step))
         try:
             await self._redis.set(self._key(task_id), msgspec.msgpack.encode(activity), ex=KEEP_SECONDS)
         except (RedisError, OSError):

@@ -18,6 +18,7 @@ from codeconvoy.workers.agents.coding.presets import Preset, PresetValues, start
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
+from codeconvoy.workers.agents.coding.refusals import Refusals
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
@@ -76,6 +77,7 @@ class AgentRun:
     inbox: Inbox = field(default_factory=Inbox)
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
+    refusals: Refusals = field(default_factory=Refusals)
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported_usd: float = 0.0
@@ -133,7 +135,7 @@ class AgentRun:
         self.session_id = session.session_id
 
     def read_session(self, known: Mapping[str, bytes]) -> AgentSession | None:
-        """Return the conversation with the agent's `known` files; None if it is missing or too large."""
+        """Return the conversation with the agent's `known` files; None if there is none to store."""
         pattern = self.program.preset.session
         if not self.session_id or not pattern:
             return None
@@ -143,6 +145,8 @@ class AgentRun:
             content = home.read(path, MAX_SESSION_BYTES + 1) if path else None
         if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
             return None
+        if any(map(self.checkout.secrets.source_of, (content, *known.values()))):
+            return None  # not redacted instead: a model's server refuses a conversation that was altered
         files = tuple(Carried(path=name, content=text) for name, text in known.items())
         return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
 
@@ -187,7 +191,7 @@ class AgentRun:
             message = f"{description}\n\n{messages.CONTINUED}\n\n{message}"
         if not can_resume:
             self.inbox.taken = 0
-        message = "\n\n".join(filter(None, (message, self.inbox.take())))
+        message = "\n\n".join(filter(None, (message, self.refusals.take(), self.inbox.take())))
         self.record(EntryKind.PROMPT, message)
         start = start_of(
             program.preset,
@@ -243,7 +247,12 @@ class AgentRun:
         is_replaying = self.is_repeated and not self.calls.has_new_reply
         if not (is_replaying and self.url):
             await self.inbox.refresh()
-        return "" if is_replaying or news is None else await news(made)
+        if is_replaying:
+            return ""
+        message = await news(made) if news else ""
+        # A refusal is no reason to interrupt a program, or to start another turn.
+        refused = self.refusals.take() if self.program.preset.listens and not progress.has_ended else ""
+        return "\n\n".join(filter(None, (message, refused)))
 
 
 def failure_of(preset: Preset, ended: Ended) -> AgentError | None:

@@ -190,7 +190,9 @@ class Chain:
         watched = WatchedProvider(breaking, self.tracing)
         retrying = RetryingProvider(watched, attempts)
         paid = BudgetedProvider(retrying, role, price, self._budgets(), attempts)
-        recorded = RecordedProvider(paid, server, self._replies(role), self.metrics, self.tracing)
+        recorded = RecordedProvider(
+            paid, server, self._replies(role), self.metrics, self.tracing, self.redact
+        )
         if self.prompts is None:
             return recorded
         return StoringProvider(recorded, server, self.prompts, self.metrics, self.redact, self.now)

@@ -23,6 +23,7 @@ from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply, fingerprint
+from codeconvoy.workers.redact import BY_SHAPE, Redactor
 from codeconvoy.workers.store.scripts import reached
 
 TTL_SECONDS = 3_600
@@ -120,11 +121,12 @@ class RecordedProvider(Provider):
         store: ReplyStore,
         metrics: ModelMetrics,
         tracing: Tracing = OFF,
+        redact: Redactor = BY_SHAPE,
     ) -> None:
         """`name` tells servers apart that speak the same API."""
         self.name = provider.name
         self._provider, self._server, self._store = provider, name, store
-        self._metrics, self._tracing = metrics, tracing
+        self._metrics, self._tracing, self._redact = metrics, tracing, redact
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -139,6 +141,8 @@ class RecordedProvider(Provider):
         self._count("miss")
         async with self._held(prompt, kept):
             reply = await self._provider.call(request)
+            if self._redact.finds_known(reply.text):  # an agent may repeat what it has read in a shared file
+                return reply
             try:
                 await self._store.put(prompt, reply)
             except Unavailable:

@@ -20,6 +20,7 @@ from codeconvoy.workers.agents.coding.review_messages import tests_added_message
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected, mode_of
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.projection.task_records import latest_draft, task_ids
+from codeconvoy.workers.redact import MARK
 from codeconvoy.workers.resolution.object_store import object_store
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.tasks.coding.runs import Tools
@@ -112,7 +113,8 @@ def left_out_patches(checkout: Checkout, reasons: Mapping[str, str], room: int) 
         for path, reason in sorted(reasons.items()):
             patch = _patch(checkout, directory, path, room)
             room -= len(patch)
-            yield LeftOut(path=path.encode(errors="backslashreplace").decode(), reason=reason, patch=patch)
+            name = MARK if checkout.secrets.obstacle(path, b"") else path
+            yield LeftOut(path=name.encode(errors="backslashreplace").decode(), reason=reason, patch=patch)
 
 
 def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> bytes:
@@ -120,7 +122,7 @@ def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> by
     about, after = _stat(directory, path), None
     if about is not None:
         after = directory.read(path, about.st_size) if about.st_size <= room else None
-        if after is None:
+        if after is None or checkout.secrets.obstacle(path, after):
             return b""
     before = checkout.content_of(path)
     old = {} if before is None else {path: checkout.tree.files.get(path, Entry(blob=blob_id(before)))}

@@ -9,6 +9,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PlanWork, ReviewWork, Task, Work
 from codeconvoy.workers.agents.coding.progress import Activity
 from codeconvoy.workers.llm.provider import CallFailed, Failure
@@ -50,7 +51,7 @@ class CodingAgentTasks(Executor):
             await self._tools.activities.write(task.task_id, Activity())
             async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:
                 began = time.monotonic()
-                proposed = await ASSIGNMENTS[type(task.work)](AgentRuns(self._tools, task, log))
+                proposed = await _execute_with_warnings(AgentRuns(self._tools, task, log))
                 return replace(proposed, seconds=time.monotonic() - began)
         except CallFailed as failed:
             if failed.failure is Failure.QUOTA:
@@ -58,3 +59,20 @@ class CodingAgentTasks(Executor):
             raise
         finally:
             await self._tools.activities.clear(task.task_id)
+
+
+async def _execute_with_warnings(runs: AgentRuns) -> Proposed:
+    """Do a task, and add the requests that its sandbox has refused to its output, and its result or error."""
+    try:
+        proposed = await ASSIGNMENTS[type(runs.task.work)](runs)
+    except AgentError as error:
+        if not isinstance(error, CallFailed):
+            error.reason += "".join(f"\nWarning: {warning}" for warning in runs.warnings)
+        raise
+    finally:
+        for warning in runs.warnings:
+            runs.commands.log.note(f"codeconvoy: {warning}")
+    if isinstance(proposed.result, Worked):
+        warnings = tuple(dict.fromkeys(map(runs.tools.redact, runs.warnings)))
+        return replace(proposed, result=replace(proposed.result, warnings=warnings))
+    return proposed

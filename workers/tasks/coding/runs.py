@@ -12,6 +12,7 @@ from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.agents.coding.refusals import Refusals
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.transcript import Transcript
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
@@ -19,6 +20,7 @@ from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
@@ -72,6 +74,8 @@ class AgentRuns:
         self.tools, self.task = tools, task
         self.commands = SnapshotCommands(tools.preparations, directory=task.directory, log=log)
         self.prepare: str = getattr(task.work, "prepare", "")
+        self.warnings: list[str] = []
+        """The requests of the agent that its sandbox has refused, each with the remedy."""
 
     @asynccontextmanager
     async def open(
@@ -96,6 +100,7 @@ class AgentRuns:
                 checkout, conflicts = await tools.checkouts.reopen(
                     sandbox.checkout, draft, begun.snapshot, overlay
                 )
+            checkout.secrets = SharedSecrets(tree, sandbox.toolchains.shared_files)
             if prepared is not None:
                 await checkout.add_generated(partial(prepared.install, sandbox))
             origin = Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget)
@@ -110,10 +115,12 @@ class AgentRuns:
             stack.push_async_callback(forwarding.close)
             url = "" if program.login is not None else await forwarding.to_socket(socket)
             personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
-            has_internet = program.has_internet
-            variables = (
-                await forwarding.to_internet(tools.preparations.policy.refused) if has_internet else {}
+            variables = await (
+                forwarding.to_internet(sandbox.policy.refused)
+                if program.has_internet
+                else forwarding.to_registries()
             )
+            stack.callback(lambda: self.warnings.extend(forwarding.failures))
             run = AgentRun(
                 program,
                 task,
@@ -125,6 +132,7 @@ class AgentRuns:
                 {**variables, **personal},
                 conflicts,
                 begun.is_again,
+                refusals=Refusals(forwarding.failures),
             )
             if tools.jobs is not None and isinstance(task.work, EditWork):
                 run.inbox = Inbox(task.messages, partial(tools.jobs.messages, task.job_id, task.task_id))

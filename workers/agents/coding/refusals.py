@@ -1,0 +1,25 @@
+"""Tells an agent which of its requests the sandbox has refused. Many tools show only the HTTP status."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+
+@dataclass(slots=True)
+class Refusals:
+    """The failed requests of one sandbox, and how many of them its agent knows."""
+
+    reasons: Sequence[str] = ()
+    """The sandbox's proxy appends to it."""
+    _taken: int = 0
+
+    def take(self) -> str:
+        """Return a message about the reasons that the agent has not got yet; empty if there are none."""
+        new, self._taken = self.reasons[self._taken :], len(self.reasons)
+        if not new:
+            return ""
+        listed = "".join(f"- {reason}\n" for reason in new)
+        return (
+            f"Requests from your sandbox have failed:\n{listed}"
+            "Only the user can change these settings, and gets this list too. Continue without these "
+            "requests. If the task can't be done without them, explain that in your last message."
+        )

@@ -1,7 +1,6 @@
 """`prepare` downloads from the user's mirrors, and their logins stay with the worker."""
 
 import contextlib
-import io
 import json
 import select
 import shutil
@@ -9,7 +8,6 @@ import socket
 import ssl
 import sys
 import threading
-import zipfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -20,23 +18,11 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.toolchains.mirrors import Mirror, WebAccess, WebOrigin, basic_login
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.preparing import Project, plant
+from tests.support.registry import LOGIN, PASSWORD, WHEEL, wheel
 
-PASSWORD = "canary-4711"
-LOGIN = basic_login("me", PASSWORD)
-WHEEL = "dep-1-py3-none-any.whl"
 GET = f"{sys.executable} -c 'import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode())'"
 POM = "<project><modelVersion>4.0.0</modelVersion>{}<packaging>pom</packaging></project>"
 PARENT = "<groupId>g</groupId><artifactId>parent</artifactId><version>1</version>"
-
-
-def wheel():
-    content = io.BytesIO()
-    with zipfile.ZipFile(content, "w") as archive:
-        archive.writestr("dep.py", "print('installed')")
-        archive.writestr("dep-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: dep\nVersion: 1\n")
-        archive.writestr("dep-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n")
-        archive.writestr("dep-1.dist-info/RECORD", "")
-    return content.getvalue()
 
 
 PAGES = {

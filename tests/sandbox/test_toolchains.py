@@ -201,3 +201,14 @@ def test_nothing_of_the_hosts_proc_is_writable(project):
 
 def test_the_standard_streams_can_be_opened_by_name(project):
     assert project.check("cat /dev/stdin && echo out > /dev/stdout && echo err > /dev/stderr") == "out\nerr"
+
+
+@pytest.mark.parametrize("shows_all", [False, True])
+def test_condas_records_are_hidden(project, shows_all):
+    conda = project.home / "conda"
+    records = ("conda-meta/state", "conda-meta/history", "conda-meta/tool-1.json")
+    secrets = (*records, *(f"envs/shop/{name}" for name in records), ".condarc", "pkgs/urls.txt")
+    plant(conda, {"envs/shop/bin/tool": script("echo built"), **dict.fromkeys(secrets, SECRET)})
+    project.use(conda / "envs/shop/bin", settings={"paths": [str(conda)] * shows_all})
+    look = f"tool && test -f {conda}/envs/shop/conda-meta/history && ! grep -r {SECRET} {conda}"
+    assert project.check(look) == "built"

@@ -2,12 +2,20 @@
 
 import asyncio
 import os
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from pathlib import Path
 
+from codeconvoy.workers.checkouts.checkout import Collected
 from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.forwarding import Forwarding
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.checkout_world import CheckoutWorld
@@ -19,6 +27,15 @@ def plant(root: Path, files: dict[str, str]) -> None:
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
         (root / name).chmod(0o755 if text.startswith("#!") else 0o644)
+
+
+@dataclass(frozen=True)
+class ScriptRun:
+    """What a script has done in an agent's sandbox."""
+
+    output: str
+    made: Collected
+    failures: list[str]
 
 
 class Project:
@@ -48,6 +65,30 @@ class Project:
 
     def prepare(self, command: str):
         return asyncio.run(self.preparations.get(command, self.tree()))
+
+    def as_agent(self, script: str) -> ScriptRun:
+        """Run a script that must succeed, in the sandbox of an agent without internet access."""
+        tree = self.tree()
+
+        async def run() -> ScriptRun:
+            policy = self.preparations.policy.for_project(tree.clone)
+            async with await open_sandbox(FOR_CHECKOUTS, policy) as sandbox:
+                checkout = await self.checkouts.checkouts.open("w", sandbox.checkout)
+                checkout.secrets = SharedSecrets(tree, policy.toolchains.shared_files)
+                async with AsyncExitStack() as stack:
+                    ways = Forwarding(sandbox)
+                    stack.push_async_callback(ways.close)
+                    session = await sandbox.start(
+                        ["/bin/sh", "-c", script],
+                        await ways.to_registries(),
+                        read_only=checkout.tree.shared,
+                        stderr=asyncio.subprocess.STDOUT,
+                    )
+                    status, output = await CommandLog().record(script, session, 100_000)
+                assert status == 0, (output.decode(), ways.failures)
+                return ScriptRun(output.decode().strip(), await checkout.collect(), ways.failures)
+
+        return asyncio.run(run())
 
     def check(self, command: str, prepare: str = "", tree=None) -> str:
         """Return the output of a command that must succeed."""

@@ -6,6 +6,7 @@ the place of each, and access times show which it has read. The files' contents 
 
 import asyncio
 import contextlib
+import inspect
 import json
 import os
 import posixpath
@@ -54,7 +55,7 @@ async def find_used_files(
         return []
     commands.log.note("[running the check again, to see whether it reads files that git ignores]")
     paths = {posixpath.relpath(f"/{path}", f"/{commands.directory}"): path for path in candidates}
-    probe = [sys.executable, "-I", "-S", "-c", Path(read_probe.__file__).read_text(encoding="utf-8")]
+    probe = [sys.executable, "-I", "-S", "-c", inspect.getsource(read_probe)]
     outcome = await replace(commands, log=CommandLog()).run(
         'exec "$@"',
         tree,

@@ -141,7 +141,10 @@ class RecordedProvider(Provider):
         self._count("miss")
         async with self._held(prompt, kept):
             reply = await self._provider.call(request)
-            if self._redact.finds_known(reply.text):  # an agent may repeat what it has read in a shared file
+            # An agent that has read a secret may repeat it, and a stream splits it beyond recognition.
+            if request.forwarded and self._redact.finds_known(
+                request.forwarded.body.decode(errors="replace")
+            ):
                 return reply
             try:
                 await self._store.put(prompt, reply)

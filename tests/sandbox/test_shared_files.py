@@ -1,0 +1,150 @@
+"""Ignored files such as `.env`: the preflight names them, the user shares them, and they never land."""
+
+import asyncio
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.connection import redactor_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.tasks.ignored_files import find_used_files
+from codeconvoy.workers.tasks.preflight import run_preflight
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.toolchains.shared_files import MAX_SHARED_BYTES, SharedFile, read_shared_files
+from tests.support.preparing import Project, plant
+
+SECRET = "canary-4711-of-ann"
+DOTENV = f"SHOP_KEY={SECRET}\nPIN_SECRET=abc\nSESSION_KEY=change-me-please\nDEBUG=true\nHOST=shop.localhost\n"
+FILES = {
+    ".gitignore": b".env*\n!.env.example\nlocal/\n*.ini\n",
+    ".env.example": b"SESSION_KEY=change-me-please\n",
+    "app/main.py": b"pass\n",
+}
+
+
+@pytest.fixture
+def project(tmp_path):
+    made = Project(tmp_path, FILES)
+    plant(tmp_path / "repo", {".env": DOTENV, "local/db.json": "{}", "app/own.ini": "", "notes.txt": ""})
+    return made
+
+
+def share(project, *entries):
+    project.use(settings={"files": [entry.format(clone=project.root / "repo") for entry in entries]})
+
+
+def test_only_shared_files_are_in_checkouts_and_prepare_keeps_none(project):
+    assert project.check("! test -e .env") == ""
+    share(project, "{clone}/.env", "{clone}/local/db.json")
+    prepare = "grep -c = .env > local/count"
+    assert project.check("cat .env local/count; ls app", prepare) == f"{DOTENV}5\nmain.py"
+    stored = [path for path in project.prepare(prepare).directory.rglob("*") if path.is_file()]
+    assert stored and not any(SECRET.encode() in path.read_bytes() for path in stored)
+    plant(project.root / "repo", {".env": "A=1\n"})
+    share(project, "{clone}/.env", "{clone}/local/db.json")
+    assert project.check("cat local/count", prepare) == "1"
+
+
+def test_a_file_outside_the_clone_needs_a_name_and_replaces_no_tracked_file(project):
+    plant(project.root, {"repo-2/.env": "other", "secret": "given"})
+    share(project, "{clone}-2/.env", "config/key={clone}/../secret", "app/main.py={clone}/../secret")
+    assert project.check("! test -e .env && cat app/main.py config/key") == "pass\ngiven"
+
+
+@pytest.mark.parametrize(
+    ("script", "landing", "left_out"),
+    [
+        ("git add -f .env && git commit -qm all", set(), set()),
+        ("echo > .gitignore; echo A=1 >> .env", {".gitignore"}, set()),
+        ("cp .env .env.example", set(), {".env.example"}),
+        ("mv .env settings.txt", set(), {"settings.txt"}),
+        (". ./.env; echo \"key = '$SHOP_KEY'\" >> app/main.py", set(), {"app/main.py"}),
+        (". ./.env; printf %s $SHOP_KEY | base64 > key", set(), {"key"}),
+        (". ./.env; touch $SHOP_KEY", set(), {SECRET}),
+        ("grep PIN .env > pin", set(), {"pin"}),
+        ("grep -E 'SESSION|DEBUG|HOST' .env > README; echo abc >> README", {"README"}, set()),
+    ],
+)
+def test_a_shared_file_and_its_secrets_never_land(project, script, landing, left_out):
+    share(project, "{clone}/.env")
+    made = project.as_agent(script).made
+    assert ({edit.path for edit in made.edits}, set(made.left_out)) == (landing, left_out)
+    assert all(".env" in reason for reason in made.left_out.values())
+
+
+def test_a_copy_of_a_binary_file_does_not_land(project):
+    (project.root / "repo/local/store").write_bytes(b"\0\1\2")
+    share(project, "{clone}/local/store")
+    assert set(project.as_agent("cp local/store fixture").made.left_out) == {"fixture"}
+
+
+@pytest.mark.parametrize(
+    ("content", "secrets"),
+    [
+        ("export API_TOKEN='two words 1' # note\r\nPORT=5432\r\n", {"two words 1"}),
+        ('{"region": "eu-west-1", "password": "s3cret-word"}', {"s3cret-word"}),
+        ("db:\n  password: hunter2\n  name: shop_test\n", {"password: hunter2"}),
+        ("SIGNING=Zk3q9XbW7tLm2VpR\nMODEL=gpt-4o-2024-08-06\n", {"Zk3q9XbW7tLm2VpR"}),
+        ("AUTH_ENABLED=true\nPASSWORD_LENGTH=12\nAUTHOR=Ann-Marie\nURL=http://localhost:8000\n", set()),
+        ("one-password\n", {"one-password"}),
+    ],
+)
+def test_secrets_are_told_from_settings(content, secrets):
+    assert SharedFile("/file", "", content.encode()).secrets == secrets
+
+
+def test_the_password_of_a_url_is_a_secret():
+    assert "pa55-word" in SharedFile("/.env", "", b"DB=postgres://ann:pa55-word@db/shop\n").secrets
+
+
+def test_no_line_of_a_shared_file_enters_a_log(project):
+    redact = redactor_of(load_settings(sandbox_files=f"{project.root}/repo/.env"), {}, {}, "")
+    assert (
+        redact(f"{DOTENV}sent {SECRET} to shop.localhost")
+        == "[secret]\n" * 5 + "sent [secret] to shop.localhost"
+    )
+
+
+@pytest.mark.parametrize("entry", [".env", "../x=/run/env", ".git/config=/run/env", "name=relative"])
+def test_a_wrong_entry_is_refused(entry):
+    with pytest.raises(BadInput, match="CONVOY_SANDBOX_FILES"):
+        load_settings(sandbox_files=entry)
+
+
+def test_what_cannot_be_shared_is_reported(tmp_path):
+    (tmp_path / "large").write_bytes(b"x" * (MAX_SHARED_BYTES + 1))
+    files, problems = read_shared_files([f"{tmp_path}/absent", str(tmp_path), f"{tmp_path}/large"])
+    assert not files
+    assert [problem.split(": ")[1].split(".")[0] for problem in problems] == [
+        "No such file or directory",
+        "it is no regular file",
+        "it is over 256 kB",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("directory", "check", "used"),
+    [
+        ("", "test -e .env && . ./.env; cat local/db.json notes.txt; false", [".env", "local/db.json"]),
+        ("app", "cat ../.env own.ini; false", [".env", "app/own.ini"]),
+        ("", "grep -r word .; ls -lR", []),
+        ("", "cat app/*.ini; cat .env; echo new > .env", []),
+    ],
+)
+def test_the_files_that_a_check_asks_for_are_found(project, directory, check, used):
+    commands = SnapshotCommands(project.preparations, directory)
+    assert sorted(asyncio.run(find_used_files(commands, project.tree(), "", check, 200))) == used
+
+
+def test_the_preflight_names_a_file_that_the_output_does_not(project):
+    def preflight():
+        check = "test -e .env && grep -q KEY .env"
+        return asyncio.run(run_preflight(SnapshotCommands(project.preparations), project.tree(), "", check))
+
+    found = preflight()
+    assert not found.executed and ".env" in found.reason
+    assert (
+        f"CONVOY_SANDBOX_FILES={project.root}/repo/.env" in found.remedy and "can then read" in found.remedy
+    )
+    share(project, "{clone}/.env")
+    assert preflight().passed

@@ -11,18 +11,13 @@ import re
 import subprocess
 import sys
 import uuid
-import zlib
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
-import redis
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
-from confluent_kafka.admin import AdminClient
 
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
@@ -33,8 +28,8 @@ from tests.support.git_repos import repository
 from tests.support.llm_server import Asked, Fault, ModelServer, status
 from tests.support.llm_shapes import Said
 from tests.support.ports import CLOSED
+from tests.support.raw_data import raw_records, raw_values
 from tests.support.services import erase_prefix
-from tests.support.waits import WAIT_SECONDS
 
 ANTHROPIC, OPENAI, WRONG = (f"canary-{name}-{uuid.uuid4().hex}" for name in ("anthropic", "openai", "wrong"))
 URL, SASL, TOKEN = (f"canary-{name}-{uuid.uuid4().hex}" for name in ("url", "sasl", "env"))
@@ -151,61 +146,9 @@ def leaks(where: str, text: str | bytes) -> list[str]:
     return [f"{name} in {where}" for name, canary in CANARIES.items() if canary.encode() in raw]
 
 
-def everything(ran: Ran) -> Iterator[tuple[str, bytes]]:
-    """Every raw record: key, value and headers, each with where it stands."""
-    admin = AdminClient({"bootstrap.servers": ran.kafka})
-    names = [
-        name
-        for name in admin.list_topics(timeout=WAIT_SECONDS).topics
-        if name.startswith(f"{ran.fleet.prefix}.")
-    ]
-    consumer = Consumer(
-        {
-            "bootstrap.servers": ran.kafka,
-            "group.id": unique_prefix(),
-            "enable.auto.commit": False,
-            "enable.partition.eof": True,
-            "isolation.level": "read_uncommitted",
-        }
-    )
-    try:
-        topics = admin.list_topics(timeout=WAIT_SECONDS).topics
-        ats = [TopicPartition(name, number) for name in names for number in topics[name].partitions]
-        consumer.assign([TopicPartition(at.topic, at.partition, OFFSET_BEGINNING) for at in ats])
-        left = len(ats)
-        while left:
-            record = consumer.poll(WAIT_SECONDS)
-            assert record is not None, f"{left} partitions can't be read"
-            if (error := record.error()) is not None:
-                assert error.code() == KafkaError._PARTITION_EOF, error
-                left -= 1
-                continue
-            for part in (record.key(), record.value(), repr(record.headers()).encode()):
-                yield str(record.topic()).removeprefix(f"{ran.fleet.prefix}."), part or b""
-    finally:
-        consumer.close()
-
-
-def stored(ran: Ran) -> Iterator[tuple[str, bytes]]:
-    """Every key of the fleet in Redis with all that it holds, unpacked where it is packed."""
-    reads: dict[bytes, Any] = {
-        b"string": lambda client, key: [client.get(key)],
-        b"hash": lambda client, key: [part for pair in client.hgetall(key).items() for part in pair],
-        b"list": lambda client, key: client.lrange(key, 0, -1),
-        b"zset": lambda client, key: client.zrange(key, 0, -1),
-        b"set": lambda client, key: client.smembers(key),
-    }
-    with redis.Redis.from_url(ran.redis_url) as client:
-        for key in client.scan_iter(f"*{ran.fleet.prefix}*", count=1_000):
-            for part in (key, *reads[client.type(key)](client, key)):
-                yield key.decode(), part or b""
-                with suppress(zlib.error, TypeError):
-                    yield key.decode(), zlib.decompress(part)
-
-
 def test_no_record_on_any_topic_holds_a_secret(ran: Ran) -> None:
     topics, own, found = set[str](), set[str](), list[str]()
-    for topic, part in everything(ran):
+    for topic, part in raw_records(ran.kafka, ran.fleet.prefix):
         topics.add(topic)
         found += leaks(topic, part)
         if OWN.encode() in part:
@@ -219,7 +162,7 @@ def test_nothing_in_redis_holds_a_secret(ran: Ran) -> None:
     fleet = ran.fleet
     until(lambda: len(turns(ran)) >= len(FILES), "the calls of the tasks are kept")
     kinds, found, own = set[str](), list[str](), list[str]()
-    for key, part in stored(ran):
+    for key, part in raw_values(ran.redis_url, ran.fleet.prefix):
         kind = re.sub(rf"^\{{{fleet.prefix}:([^:}}.]+).*", r"\1", key)  # without a state's version
         kinds.add(kind)
         found += leaks(key, part)
@@ -306,7 +249,7 @@ def test_a_conversation_is_shown_while_it_is_kept_and_gone_with_its_workspace(ra
     assert "kept, see --prompt" in shown and "--- system" in shown and "--- reply" in shown
     forgotten = ran.fleet.convoy("forget", WORKSPACE, "--yes", "-o", "json").good().json()
     assert forgotten["erased"]["kept prompts and replies"] > 0
-    kept = [key for key, _ in stored(ran) if ":kept}:" in key]
+    kept = [key for key, _ in raw_values(ran.redis_url, ran.fleet.prefix) if ":kept}:" in key]
     assert not [key for key in kept if WORKSPACE in key]
     gone = ran.fleet.convoy("why", "a.py:1", "--prompt", "-w", WORKSPACE)
     assert gone.status == 2 and f"unknown workspace '{WORKSPACE}'" in gone.err and not gone.out

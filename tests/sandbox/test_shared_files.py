@@ -147,4 +147,15 @@ def test_the_preflight_names_a_file_that_the_output_does_not(project):
         f"CONVOY_SANDBOX_FILES={project.root}/repo/.env" in found.remedy and "can then read" in found.remedy
     )
     share(project, "{clone}/.env")
-    assert preflight().passed
+    found = preflight()
+    assert found.passed and "agents and their models can read '.env'" in found.reason
+
+
+def test_a_job_continues_if_some_tests_pass_without_the_file(project):
+    cases = '<testsuite><testcase name="a"/><testcase name="b"><failure/></testcase></testsuite>'
+    check = f"test -e .env && . ./.env; echo '{cases}' > report.xml; false"
+    commands = SnapshotCommands(project.preparations)
+    found = asyncio.run(run_preflight(commands, project.tree(), "", check, report="report.xml"))
+    assert (
+        found.executed and "tries to read '.env'" in found.reason and "CONVOY_SANDBOX_FILES" in found.reason
+    )

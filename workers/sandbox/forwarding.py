@@ -86,8 +86,9 @@ class Forwarding:
     def _variables(self, port: int, certificates: Certificates) -> dict[str, str]:
         """Return the variables that lead programs to the proxy and to the trusted certificates."""
         sandbox, url = self._sandbox, f"http://{_HERE}:{port}"
-        variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost"}
+        variables = {"https_proxy": url, "http_proxy": url, "no_proxy": f"{_HERE},localhost,0.0.0.0"}
         variables |= {name.upper(): value for name, value in variables.items()}
+        variables |= {"YARN_HTTPS_PROXY": url, "YARN_HTTP_PROXY": url}  # Yarn 2 and later read no others
         if bundle := certificates.bundle():
             variables |= dict.fromkeys(
                 CERTIFICATE_VARIABLES, sandbox.add_to_library("certificates.pem", bundle)

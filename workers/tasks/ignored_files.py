@@ -18,11 +18,14 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
+import msgspec
 import pygit2
 
+from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.sandbox import read_probe
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
 
@@ -36,21 +39,41 @@ _GENERATED = re.compile(
 )
 
 
-def list_candidates(commands: SnapshotCommands, tree: SnapshotTree) -> list[str]:
-    """Return the ignored files of the clone that could be shared and are not, the outermost first."""
-    if not tree.clone:
-        return []
-    shared = place_files(commands.preparations.policy.toolchains.shared_files, tree.clone)
-    repository = pygit2.Repository(tree.clone)
-    untracked = (path for path in _walk(tree) if path not in shared and path.isprintable())
-    return list(islice(filter(repository.path_is_ignored, untracked), MAX_CANDIDATES))
+async def name_ignored_files(
+    found: Checked,
+    outcome: CommandOutcome,
+    commands: SnapshotCommands,
+    tree: SnapshotTree,
+    prepare: str,
+    check: str,
+    seconds: float,
+) -> Checked:
+    """Add to the result of a preflight which ignored files are shared, and which the failed check lacks.
+
+    If some tests pass without these files, the others may fail for another reason, so the job continues.
+    """
+    reason, remedy, executed = found.reason, found.remedy, found.executed
+    if shared := sorted(_shared_paths(commands, tree)):
+        reason += f"\nNote: agents and their models can read {', '.join(map(repr, shared))} ({SETTING})"
+    has_failed = outcome.exit_code > 0 and not (outcome.timed_out or outcome.is_overruled)
+    if has_failed and (used := await find_used_files(commands, tree, prepare, check, seconds)):
+        lack = f"the check tries to read {', '.join(map(repr, used))}, which git ignores and a checkout lacks"
+        remedy, report = _sharing_remedy(commands, tree, used), outcome.junit
+        if not executed:  # the output has shown a cause already
+            reason, remedy = f"{reason}\nWarning: {lack}", f"{found.remedy}\n{remedy}"
+        elif outcome.tests_passed or (report is not None and report.tests > len(report.failed)):
+            reason += f"\nWarning: {lack}. {remedy}"
+            remedy = found.remedy
+        else:
+            reason, executed = f"{lack}: {reason.splitlines()[0].partition(': ')[2]}", False
+    return msgspec.structs.replace(found, reason=reason, remedy=remedy, executed=executed)
 
 
 async def find_used_files(
     commands: SnapshotCommands, tree: SnapshotTree, prepare: str, check: str, seconds: float
 ) -> list[str]:
     """Return the ignored files that a check reads if they exist. It runs only if there are candidates."""
-    candidates = await asyncio.to_thread(list_candidates, commands, tree)
+    candidates = await asyncio.to_thread(_list_candidates, commands, tree)
     if not candidates:
         return []
     commands.log.note("[running the check again, to see whether it reads files that git ignores]")
@@ -68,12 +91,22 @@ async def find_used_files(
     return [path for given, path in paths.items() if json.dumps(given) in lines]
 
 
-def describe_used(paths: Sequence[str]) -> str:
-    """Return the sentence that names the files."""
-    return f"it tries to read {', '.join(map(repr, paths))}, which git ignores and a checkout lacks"
+def _shared_paths(commands: SnapshotCommands, tree: SnapshotTree) -> set[str]:
+    placed = place_files(commands.preparations.policy.toolchains.shared_files, tree.clone)
+    return {path for path in placed if path not in tree.files}
 
 
-def sharing_remedy(commands: SnapshotCommands, tree: SnapshotTree, paths: Sequence[str]) -> str:
+def _list_candidates(commands: SnapshotCommands, tree: SnapshotTree) -> list[str]:
+    """Return the ignored files of the clone that could be shared and are not, the outermost first."""
+    if not tree.clone:
+        return []
+    shared = _shared_paths(commands, tree)
+    repository = pygit2.Repository(tree.clone)
+    untracked = (path for path in _walk(tree) if path not in shared and path.isprintable())
+    return list(islice(filter(repository.path_is_ignored, untracked), MAX_CANDIDATES))
+
+
+def _sharing_remedy(commands: SnapshotCommands, tree: SnapshotTree, paths: Sequence[str]) -> str:
     """Return the line that shares the files, with the warning that goes with it."""
     earlier = f"${SETTING}:" if commands.preparations.policy.toolchains.shared_files else ""
     value = shlex.quote(":".join(f"{tree.clone}/{path}" for path in paths))

@@ -1,12 +1,10 @@
 """Tries a job's `prepare` and check on the files that the job begins with."""
 
-from dataclasses import replace
-
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.tasks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
-from codeconvoy.workers.tasks.ignored_files import describe_used, find_used_files, sharing_remedy
+from codeconvoy.workers.tasks.ignored_files import name_ignored_files
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 
 CHECK_SECONDS = 180.0
@@ -64,10 +62,6 @@ async def run_preflight(
         packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
         found = diagnose_check(check, code, output, packages, is_prepared=bool(prepare))
         executed, remedy = found.has_started or outcome.tests_passed > 0, missing + found.remedy
-        used = await find_used_files(commands, tree, prepare, check, seconds) if found.has_started else ()
-        if used:
-            found = replace(found, cause=f"{describe_used(used)}: {found.cause}")
-            executed, remedy = outcome.tests_passed > 0, missing + sharing_remedy(commands, tree, used)
         what = "fails before any change" if executed else "can't start"
         reason = f"the check {what} (exit status {code}): {found.cause}"
         if outcome.junit is not None and outcome.junit.problem:
@@ -75,6 +69,7 @@ async def run_preflight(
             remedy = ". ".join(filter(None, (remedy, REPORT_REMEDY)))
     # Even a check that passes may have used another tool or mirror than the user's shell.
     reason += "".join(f"\nWarning: {problem}" for problem in commands.preparations.policy.toolchains.problems)
-    return Checked(
+    checked = Checked(
         passed=code == 0, executed=executed, exit_code=code, detail=output, reason=reason, remedy=remedy
     )
+    return await name_ignored_files(checked, outcome, commands, tree, prepare, check, seconds)

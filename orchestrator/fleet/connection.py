@@ -34,8 +34,8 @@ from codeconvoy.workers.bus.protocol import Bus
 from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import Redactor, url_secrets
-from codeconvoy.workers.toolchains.shared_files import read_shared_files
 from codeconvoy.workers.roles.registry import load_roles
+from codeconvoy.workers.toolchains.shared_files import read_shared_files
 
 FLEET_FILE = "fleet.json"
 CLIENT = "client"

@@ -67,9 +67,17 @@ def test_a_file_outside_the_clone_needs_a_name_and_replaces_no_tracked_file(proj
 )
 def test_a_shared_file_and_its_secrets_never_land(project, script, landing, left_out):
     share(project, "{clone}/.env")
-    made = project.as_agent(script).made
+    run = project.as_agent(script)
+    made = run.made
+    assert SECRET not in str(run.left_out)
     assert ({edit.path for edit in made.edits}, set(made.left_out)) == (landing, left_out)
     assert all(".env" in reason for reason in made.left_out.values())
+
+
+def test_a_stashed_secret_is_named_and_not_stored(project):
+    share(project, "{clone}/.env")
+    [file] = project.as_agent("cat .env >> app/main.py && git add -f .env && git stash -q").left_out
+    assert (file.path, file.patch) == ("app/main.py", b"")
 
 
 def test_a_copy_of_a_binary_file_does_not_land(project):

@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.checkouts.checkout import Collected
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
@@ -16,6 +17,7 @@ from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.tasks.coding.drafts import collect_unfinished
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.checkout_world import CheckoutWorld
@@ -36,6 +38,8 @@ class ScriptRun:
     output: str
     made: Collected
     failures: list[str]
+    left_out: tuple[LeftOut, ...]
+    """As a draft would store them."""
 
 
 class Project:
@@ -86,7 +90,8 @@ class Project:
                     )
                     status, output = await CommandLog().record(script, session, 100_000)
                 assert status == 0, (output.decode(), ways.failures)
-                return ScriptRun(output.decode().strip(), await checkout.collect(), ways.failures)
+                made, left_out = await collect_unfinished(checkout)
+                return ScriptRun(output.decode().strip(), made, ways.failures, left_out)
 
         return asyncio.run(run())
 

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterable
 
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.redact import spellings
+from codeconvoy.workers.redact import MARK, spellings
 from codeconvoy.workers.toolchains.shared_files import SharedFile, place_files
 
 _MAX_SEARCHED_BYTES = 1024**2
@@ -40,6 +40,10 @@ class SharedSecrets:
         """Return why a file can't be proposed; empty if it can."""
         source = self.source_of(content) or self.source_of(os.fsencode(path))
         return f"it holds a secret from {source}, which must stay out of git" if source else ""
+
+    def safe_name(self, path: str) -> str:
+        """Return the name under which a file may be reported."""
+        return MARK if self.source_of(os.fsencode(path)) else path
 
     def _is_committed(self, value: bytes) -> bool:
         """Return whether a tracked file holds a value, as `.env.example` does with the defaults."""

@@ -29,7 +29,7 @@ _STASH = "stash@{"
 def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequence[LeftOut]:
     """Return each edit of a stash or of another branch that the files lack, with its patch."""
     found: dict[tuple[str, Entry | None], LeftOut] = {}
-    edited = {edit.path: edit for edit in edits}
+    edited, secrets = {edit.path: edit for edit in edits}, checkout.secrets
     with Directory(checkout.path) as directory, object_store() as store:
         objects = OwnObjects(directory, checkout.tree.history.store.repo)
         merged = _held_commits(directory, objects)
@@ -41,10 +41,11 @@ def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequenc
                             _content(objects, before),
                             FileChange(path, before, after, _content(objects, after)),
                         )
-                        if checkout.secrets.obstacle(path, change.content or b""):
-                            continue  # it could not land, and must not be stored as a patch
-                        if not _is_applied(checkout, edited.get(path), base, change):
-                            found[path, after] = _left_out(path, f"in {place}", _patch(store, base, change))
+                        if path in secrets.paths or _is_applied(checkout, edited.get(path), base, change):
+                            continue
+                        is_secret = secrets.obstacle(path, (base or b"") + (change.content or b""))
+                        patch = b"" if is_secret else _patch(store, base, change)
+                        found[path, after] = _left_out(secrets.safe_name(path), f"in {place}", patch)
             except UnreadableObject:
                 found[place, None] = _left_out(place, "it is packed or too large to be read", b"")
     return tuple(found.values())

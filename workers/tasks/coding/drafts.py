@@ -20,7 +20,6 @@ from codeconvoy.workers.agents.coding.review_messages import tests_added_message
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected, mode_of
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.projection.task_records import latest_draft, task_ids
-from codeconvoy.workers.redact import MARK
 from codeconvoy.workers.resolution.object_store import object_store
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.tasks.coding.runs import Tools
@@ -113,8 +112,8 @@ def left_out_patches(checkout: Checkout, reasons: Mapping[str, str], room: int) 
         for path, reason in sorted(reasons.items()):
             patch = _patch(checkout, directory, path, room)
             room -= len(patch)
-            name = MARK if checkout.secrets.obstacle(path, b"") else path
-            yield LeftOut(path=name.encode(errors="backslashreplace").decode(), reason=reason, patch=patch)
+            name = checkout.secrets.safe_name(path).encode(errors="backslashreplace").decode()
+            yield LeftOut(path=name, reason=reason, patch=patch)
 
 
 def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> bytes:

@@ -85,7 +85,7 @@ def test_a_careless_agent_leaks_no_shared_secret(world, kafka, redis_server, tmp
     careless = (
         '. ./.env; cat .env; cp .env copy; echo b > b.txt; git add -f .; git commit -qm "Use $SHOP_KEY"'
     )
-    script = careless if gives_up else f"if test -e copy; then rm copy; else {careless}; fi"
+    script = f"{careless}; true" if gives_up else f"if test -e copy; then rm copy; else {careless}; fi"
     ended, files = run(fleet, tmp_path, script, check="cat .env && grep -q KEY .env", max_rounds=1)
     assert sorted(files) == ([] if gives_up else [".gitignore", "a.txt", "b.txt"]), ended
     assert gives_up is ("holds a secret from .env" in ended["reason"])

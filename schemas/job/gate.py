@@ -53,6 +53,9 @@ def gate_task(workspace: str, job_id: str, queued: Queued) -> Task:
 
 def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
     """Wait for the gate, unless the fact is older than the round's last merge or place in the queue."""
+    # A closed job has no deadline to end this wait, and nothing of it can join the queue.
+    if step.job.is_closed:
+        return
     if state.queued is not None and fact.proposal <= state.queued.proposal:
         return
     # A person's round keeps the merge of the round before it.

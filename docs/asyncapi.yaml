@@ -894,6 +894,14 @@ components:
           items:
             $ref: '#/components/schemas/UserMessage'
           default: []
+        rejected_by:
+          description: The person who has rejected a version of its change, which therefore needs a person's approval.
+          type: string
+          default: ''
+        rejection:
+          description: That person's reason.
+          type: string
+          default: ''
       required:
       - index
       additionalProperties: false

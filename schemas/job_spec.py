@@ -167,6 +167,10 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """Why the task's work was last sent back."""
     messages: tuple[UserMessage, ...] = ()
     """The user's messages to its agent."""
+    rejected_by: str = ""
+    """The person who has rejected a version of its change, which therefore needs a person's approval."""
+    rejection: str = ""
+    """That person's reason."""
 
 
 class Retry(_Spec, frozen=True, kw_only=True):

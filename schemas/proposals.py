@@ -182,6 +182,8 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     notices: tuple[Notice, ...] = ()
     authors: tuple[str, ...] = ()
     """The ids of the author's task, in this job and in those that it continues. Their changes are its own."""
+    keeps_own_lines: bool = False
+    """The approval has survived a conflict only because the change adds and removes the same lines as before."""
 
     @property
     def start(self) -> int:
@@ -190,8 +192,8 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
     @property
     def needs_check(self) -> bool:
-        """Whether it was merged by a rule whose result may land only after the job's check has passed."""
-        return needs_check(self.rules)
+        """Whether it was merged in a way whose result may land only after the job's check has passed."""
+        return self.keeps_own_lines or needs_check(self.rules)
 
 
 class Unmerged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Unmerged"):

@@ -43,6 +43,8 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     overlaps: tuple[Overlap, ...] = ()
     warnings: tuple[str, ...] = ()
     """Requests of a coding agent that its sandbox has refused, each with the remedy."""
+    reply: str = ""
+    """The agent's final message in a round with feedback, for its reviewers."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

@@ -68,6 +68,10 @@ class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The reviewers' split vote, if this is the arbiter's task."""
     prepare: str = ""
     """The job's `prepare` command, for the checkout of a coding agent."""
+    earlier_votes: tuple[Ballot, ...] = ()
+    """The votes on earlier versions of the change, oldest first."""
+    reply: str = ""
+    """The author's final message after it got those votes."""
 
 
 class AddTestsWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.AddTestsWork"):
@@ -95,6 +99,9 @@ class ReleaseWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="code
     """Propose an accepted proposal again, so that it lands."""
 
     approval: Approval
+    reworked: HeldProposal | None = None
+    """The form that it has since a conflict was resolved by hand. It is proposed instead: with the approval
+    if it adds and removes the same lines, and otherwise to be held again."""
 
 
 class TestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TestWork"):

@@ -12,6 +12,7 @@ PERSON = "human"
 MAX_REVIEWERS = 10
 MAX_BALLOT_CHARS = 8_000
 """The length of the comments in one ballot. All ballots must fit into a record with the largest proposal."""
+_CUT = " [the rest is left out]"
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -37,6 +38,11 @@ class Ballot(_Part, frozen=True, kw_only=True):
     comments: str = ""
     is_arbiter: bool = False
     task_id: str = ""
+
+    def shortened(self, limit: int) -> "Ballot":
+        """Return the ballot with at most so many characters of its comments, and a mark if they were cut."""
+        comments = self.comments[:limit] + _CUT * (len(self.comments) > limit)
+        return msgspec.structs.replace(self, comments=comments)
 
     def __str__(self) -> str:
         """Such as `codex rejected: the last page is lost`."""
@@ -67,16 +73,19 @@ class Decision(StrEnum):
     ACCEPTED = "accepted"
     REJECTED = "rejected"
     SPLIT = "split"
-    """Some reviewers approve, but fewer than the quorum, and the arbiter has yet to vote."""
+    """Some reviewers approve, but too few to decide, and the arbiter has yet to vote."""
     INCONCLUSIVE = "inconclusive"
     """Votes are missing and nobody objects, so the author has nothing to correct."""
 
 
-def decide(ballots: Sequence[Ballot], quorum: int, has_arbiter: bool) -> Decision:
-    """Count the ballots of all reviewers, and of the arbiter if it was asked."""
+def decide(ballots: Sequence[Ballot], quorum: int, has_arbiter: bool, *, is_vetoed: bool = False) -> Decision:
+    """Count the ballots of all reviewers, and of the arbiter if it was asked.
+
+    If `is_vetoed`, the arbiter has rejected an earlier version, and no quorum can overrule that.
+    """
     approvals = sum(bool(ballot.approved) for ballot in ballots if not ballot.is_arbiter)
     arbitration = [ballot.approved for ballot in ballots if ballot.is_arbiter]
-    if approvals >= quorum or any(arbitration):
+    if (approvals >= quorum and not is_vetoed) or any(arbitration):
         return Decision.ACCEPTED
     if approvals and has_arbiter and not arbitration:
         return Decision.SPLIT

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.gate_records import Basis
+from codeconvoy.schemas.job.earlier_votes import veto_in
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import AcceptSpec
@@ -37,9 +39,13 @@ def approval_faults(
         return
     if not _has_votes(job, job.spec.accept, change.task_id, landed.approval.held):
         yield "neither a quorum nor the arbiter has approved it"
-    if landed.merge is not None and landed.merge.strategy is Strategy.SEMANTIC:
+    strategy = landed.merge.strategy if landed.merge else None
+    if landed.keeps_own_lines:
+        if landed.stamp is None or landed.stamp.basis is Basis.UNCHECKED:
+            yield "it was merged after its review, and the gate has not checked the result"
+    elif strategy is Strategy.SEMANTIC:
         yield "a model has merged it after its review"
-    if landed.merge is not None and landed.merge.strategy is Strategy.STRUCTURAL and landed.needs_check:
+    elif strategy is Strategy.STRUCTURAL and landed.needs_check:
         yield "rules that need a review have merged it after its review"
     reviewed, made = ({edit.path: edit for edit in one.edits} for one in (approved, landed))
     for path, before, after in change.files:
@@ -49,16 +55,19 @@ def approval_faults(
         elif edit is None or edit.result != after:
             # A merge changes only files that others have changed or renamed.
             has_moved = bool(reviewed.keys() - made.keys()) if edit is None else edit.base != before
-            if landed.merge is None or not has_moved:
+            if not (has_moved and (strategy or landed.keeps_own_lines)):
                 yield f"{path} differs from the approved proposal"
 
 
 def _has_votes(job: JobState, accept: AcceptSpec, author: str, held: HeldProposal) -> bool:
-    approvers = {
-        (state.task.role, bool(state.task.work.ballots))
+    reviews = [
+        (state.task.role, state.task.work)
         for state in job.tasks.values()
         if state.author == author and isinstance(state.task.work, ReviewWork)
         if isinstance(state.result, Reviewed) and state.result.approved and state.result.held == held
-    }
+    ]
+    approvers = {(role, bool(work.ballots)) for role, work in reviews}
+    is_vetoed = any(veto_in(job, work.earlier_votes) for _, work in reviews)
     approvals = sum((role, False) in approvers for role in accept.reviewers)
-    return approvals >= accept.approvals_needed or (approvals > 0 and (accept.arbiter, True) in approvers)
+    has_quorum = approvals >= accept.approvals_needed and not is_vetoed
+    return has_quorum or (approvals > 0 and (accept.arbiter, True) in approvers)

@@ -290,7 +290,8 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
         *(f"Waiting for {_work_of(task)}. See `convoy tasks`" for task in tasks),
         *(f'An agent waits for: convoy answer {one[:SHORT_ID]} "…"' for one in open_questions(job)),
         *(
-            f"A split vote waits for you. See `convoy task show {one.task_id[:SHORT_ID]}`"
+            f"A {'new version' if one.rejection else 'split vote'} waits for you. "
+            f"See `convoy task show {one.task_id[:SHORT_ID]}`"
             for one in open_decisions(job)
         ),
         *("A conflict waits for a person. See `convoy conflicts list`" for _ in waiting),

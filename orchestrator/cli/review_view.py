@@ -50,9 +50,16 @@ def new_decisions(before: JobState | None, after: JobState) -> Iterator[str]:
 def decision_lines(decision: OpenDecision) -> Iterator[str]:
     """Yield both sides of a split vote, and the commands that decide it."""
     task = decision.task_id[:SHORT_ID]
-    yield f"the reviewers disagree on {plain(decision.path or short_goal(decision.goal))}"
-    for ballot in decision.ballots:
-        text = " ".join(plain(str(ballot)).split())
+    subject, rejection = plain(decision.path or short_goal(decision.goal)), decision.rejection
+    yield (
+        f"a rejected change is proposed again: {subject}"
+        if rejection
+        else f"the reviewers disagree on {subject}"
+    )
+    earlier = [f"earlier, {rejection}"] if rejection else []
+    reply = [f"the author replied: {decision.reply}"] if decision.reply else []
+    for line in (*earlier, *reply, *map(str, decision.ballots)):
+        text = " ".join(plain(line).split())
         yield f"  {text[:MAX_VOTE_CHARS]}{'…' * (len(text) > MAX_VOTE_CHARS)}"
     yield f"  look: convoy task show {task} [--diff]"
     yield f'  decide: convoy approve {task}, or convoy reject {task} "WHY"'

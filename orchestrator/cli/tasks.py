@@ -309,6 +309,10 @@ def task_lines(job: JobState, state: TaskState, turns: Sequence[ModelCall]) -> I
         yield f"message {message.by or 'convoy'}: {message.text}"
     for name, line in zip(("asks", ""), question_lines(state), strict=False):
         yield f"{name:<8}{line}"
+    if isinstance(work := state.task.work, ReviewWork):
+        earlier = [f"earlier {ballot}" for ballot in work.earlier_votes]
+        for line in (*earlier, *([f"reply   {work.reply}"] if work.reply else ())):
+            yield line.replace("\n", "\n          ")
     for ballot in votes_on(job, state):
         yield f"vote    {ballot}".replace("\n", "\n          ")
     yield f"calls   {calls}"

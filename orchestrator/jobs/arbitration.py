@@ -7,6 +7,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.commands import send_command
 from codeconvoy.schemas.commands import ApproveCommand, RejectCommand
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.earlier_votes import veto_in
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.voting import awaits_vote, ballots_of
 from codeconvoy.schemas.tasks import ReviewWork
@@ -15,7 +16,7 @@ from codeconvoy.schemas.votes import PERSON, Ballot
 
 @dataclass(frozen=True, slots=True)
 class OpenDecision:
-    """A change on which the reviewers disagree."""
+    """A change on which the reviewers disagree, or of which a person has rejected an earlier version."""
 
     job_id: str
     task_id: str
@@ -27,6 +28,10 @@ class OpenDecision:
     ballots: tuple[Ballot, ...]
     deadline: int
     """When the change counts as rejected, in milliseconds since the epoch; 0: not set yet."""
+    rejection: Ballot | None = None
+    """A person's vote against an earlier version."""
+    reply: str = ""
+    """The author's reply to the votes on earlier versions."""
 
 
 def open_decisions(job: JobState) -> list[OpenDecision]:
@@ -40,9 +45,11 @@ def open_decisions(job: JobState) -> list[OpenDecision]:
             state.task.goal,
             votes_on(job, state),
             max(0, state.deadline),
+            veto_in(job, work.earlier_votes),
+            work.reply,
         )
         for task_id, state in job.tasks.items()
-        if awaits_vote(state)
+        if awaits_vote(state) and isinstance(work := state.task.work, ReviewWork)
     ]
 
 

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.jobs.job_results import files_taken_back, needs_of
 from codeconvoy.orchestrator.jobs.talking import latest_tasks
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.talk import without_answer
@@ -141,7 +142,7 @@ class _Leftovers:
         )
         has_work = bool(changed) or task.role not in self.without_drafts
         feedback = unit.reason if taken_back else "".join(work.feedback[-1:] if has_work else ())
-        return RetriedTask(
+        progress = RetriedTask(
             index=0,
             continues=(task.task_id, *work.continues) if has_work else (),
             changed=changed,
@@ -149,3 +150,4 @@ class _Leftovers:
             messages=without_answer(state).task.messages,
             feedback="" if is_done else feedback[:MAX_REASON_CHARS],
         )
+        return with_veto(self.job, state, progress)

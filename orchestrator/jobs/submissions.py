@@ -56,6 +56,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         chooses_workspace=not spec.workspace,
         has_preflight=spec.preflight,
         may_use_gate=True,
+        remembers_votes=True,
     )
     return _fact(job_id, submitted, now)
 

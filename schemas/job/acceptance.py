@@ -6,6 +6,9 @@
 
 The author's task stays open meanwhile, in a round that is not dispatched yet. That round becomes either the
 author's next try or the release of the proposal, which does not count against `max_rounds`.
+
+If an accepted proposal conflicts and is reworked, the new form is released with the old approval. The merge
+worker compares their lines, and has it held again if they differ.
 """
 
 from collections.abc import Sequence
@@ -14,6 +17,8 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.earlier_votes import veto_in, with_discussion, with_votes
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import NEVER, RUNNER_ROLE, Acceptance, Happening, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import MAX_FEEDBACK_CHARS, MAX_OVERTAKEN, Dispatch, Step, queued
@@ -47,6 +52,7 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
         task=replace(state.task, round=state.task.round + 1),
         former=EarlierProposal(proposal=answer.held),
         acceptance=acceptance,
+        approval=None,
         merge=None,
         queued=None,
         strategy=None,
@@ -59,7 +65,9 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
         _fail(step, author, step.job.reason)
     elif state.task.round - acceptance.round >= MAX_OVERTAKEN:
         _fail(step, author, f"{MAX_OVERTAKEN} approvals were outdated by other changes of its files")
-    elif accept.tester and earlier is None and isinstance(state.task.work, EditWork):
+    elif state.approval is not None and state.strategy in (Strategy.REWORK, Strategy.HUMAN):
+        _release(step, author, replace(acceptance, approval=state.approval, is_reworked=True))
+    elif accept.tester and (earlier is None or earlier.is_reworked) and isinstance(state.task.work, EditWork):
         work = AddTestsWork(
             held=held, writes=accept.tests, test_directory=step.spec.test_directory, prepare=step.spec.prepare
         )
@@ -136,14 +144,18 @@ def _after_trial(step: Step, author: TaskState, acceptance: Acceptance, result: 
 def _review(step: Step, author: TaskState, acceptance: Acceptance) -> None:
     if reviewers := step.spec.accept.reviewers:
         work = ReviewWork(since=acceptance.held.snapshot, held=acceptance.held, prepare=step.spec.prepare)
-        _wait_for(step, author, acceptance, reviewers, work)
+        _wait_for(step, author, acceptance, reviewers, with_discussion(work, (author,)))
     else:
         _after_votes(step, author, acceptance, ())
 
 
 def _after_votes(step: Step, author: TaskState, acceptance: Acceptance, states: Sequence[TaskState]) -> None:
     accept, ballots = step.spec.accept, ballots_of(states)
-    match decide(ballots, accept.approvals_needed, bool(accept.arbiter)):
+    veto = veto_in(step.job, author.votes) if ballots else None
+    decision = decide(ballots, accept.approvals_needed, bool(accept.arbiter), is_vetoed=veto is not None)
+    if decision is not Decision.SPLIT:
+        author = with_votes(step.job, author, ballots)
+    match decision:
         case Decision.ACCEPTED:  # also if the budget is used up: the work and its reviews are paid for
             approval = Approval(held=acceptance.held, ballots=ballots, round=acceptance.round)
             _release(step, author, replace(acceptance, approval=approval))
@@ -153,13 +165,20 @@ def _after_votes(step: Step, author: TaskState, acceptance: Acceptance, states: 
             tasks = (*acceptance.tasks, ask_arbiter(step, states))
             step.put_task(replace(author, acceptance=replace(acceptance, tasks=tasks)))
         case _:
-            _fail(step, author, f"the change was not approved: {objections_in(ballots)}")
+            objections = objections_in((*ballots, veto) if veto else ballots)
+            _fail(step, author, f"the change was not approved: {objections}")
 
 
 def _release(step: Step, author: TaskState, acceptance: Acceptance) -> None:
     free_rounds = author.free_rounds + 1
+    may_survive = step.job.remembers_votes and author.task.terms.is_gated
     released = step.move(
-        author, Happening.ACCEPT, acceptance=acceptance, free_rounds=free_rounds, reminders=0
+        author,
+        Happening.ACCEPT,
+        acceptance=acceptance,
+        approval=acceptance.approval if may_survive else None,
+        free_rounds=free_rounds,
+        reminders=0,
     )
     assert released is not None, "the proposal is held"
     step.commands.append(Dispatch(queued(released)))

@@ -21,6 +21,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.acceptance import advance_acceptance, on_held
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
+from codeconvoy.schemas.job.earlier_votes import after_round
 from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_close_answered
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice, on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
@@ -160,6 +161,7 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
         state = msgspec.structs.replace(state, former=former)
     if isinstance(fact.result, Worked | Asked) and fact.result.delivered > state.delivered:
         state = msgspec.structs.replace(state, delivered=fact.result.delivered)
+    state = after_round(state, fact)
     if has_landed and isinstance(fact.result, Asked) and isinstance(state.task.work, EditWork):
         on_asked(step, state, fact.result)
     elif has_landed:

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
@@ -38,9 +39,8 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
                 priority=task.priority,
             )
         )
-        continued.append(
-            RetriedTask(index=index, continues=(task.task_id, *work.continues), messages=work.messages)
-        )
+        retried = RetriedTask(index=index, continues=(task.task_id, *work.continues), messages=work.messages)
+        continued.append(with_veto(job, state, retried))
     return with_free_choice(job, with_tasks(job.spec, tasks, Retry(tasks=tuple(continued), follow_up=key)))
 
 

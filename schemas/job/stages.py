@@ -15,6 +15,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.job.earlier_votes import veto_in, with_discussion, with_votes
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step, more
 from codeconvoy.schemas.job.test_paths import test_path_for
@@ -165,7 +166,8 @@ def _review(step: Step, unit: Unit) -> None:
     if not roles:
         _test(step, unit)
         return
-    number, work = unit.visits + 1, ReviewWork(since=step.job.since)
+    authors = [step.tasks[task_id] for task_id in unit.authors]
+    number, work = unit.visits + 1, with_discussion(ReviewWork(since=step.job.since), authors)
     tasks = tuple(ids.task_id(step.job.job_id, "review", role, unit.path, number) for role in roles)
     for task_id, role in zip(tasks, roles, strict=True):
         step.send(task_id, role, unit.path, work, unit=unit.unit_id)
@@ -175,11 +177,16 @@ def _review(step: Step, unit: Unit) -> None:
 def _after_review(step: Step, unit: Unit, states: Sequence[TaskState]) -> None:
     votes = [(state.result, state.change) for state in states if isinstance(state.result, Reviewed)]
     approved = [change for vote, change in votes if vote.approved]
-    decision = decide(ballots_of(states), step.spec.pipeline.quorum, bool(step.spec.accept.arbiter))
+    spec, ballots, authors = step.spec, ballots_of(states), [step.tasks[one] for one in unit.authors]
+    is_vetoed = any(veto_in(step.job, author.votes) for author in authors)
+    decision = decide(ballots, spec.pipeline.quorum, bool(spec.accept.arbiter), is_vetoed=is_vetoed)
     if decision is Decision.SPLIT:
         step.put_unit(unit, tasks=(*unit.tasks, ask_arbiter(step, states)))
         return
     if decision is Decision.ACCEPTED:
+        for author in authors:
+            if author.votes:
+                step.put_task(msgspec.structs.replace(author, votes=(), reply=""))
         _test(step, msgspec.structs.replace(unit, reviewed=min(approved)))
         return
     comments = [comment for vote, _ in votes if not vote.approved for comment in vote.comments]
@@ -189,6 +196,7 @@ def _after_review(step: Step, unit: Unit, states: Sequence[TaskState]) -> None:
         # Nobody found fault with it, so its author could do nothing about it; nor was it approved.
         _revert(step, unit, feedback)
     else:
+        step.put_task(with_votes(step.job, max(authors, key=_last_change), ballots))
         _back(step, unit, feedback)
 
 

@@ -24,7 +24,7 @@ from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
-from codeconvoy.schemas.votes import PERSON, Approval, HeldProposal
+from codeconvoy.schemas.votes import PERSON, Approval, Ballot, HeldProposal
 
 GIT_ROLE = "git"
 RUNNER_ROLE = "runner"
@@ -165,6 +165,8 @@ class Acceptance(_State, frozen=True, kw_only=True):
     tasks: tuple[str, ...] = ()
     """The tasks of the present step: the tester, the run of its tests, or the reviewers and the arbiter."""
     approval: Approval | None = None
+    is_reworked: bool = False
+    """The approval is of the version before a conflict, and holds only if `held` has the same lines."""
 
 
 class TaskState(_State, frozen=True, kw_only=True):
@@ -234,6 +236,12 @@ class TaskState(_State, frozen=True, kw_only=True):
     """The cost that its latest proposal reported, if the job has a pull request."""
     overlaps: tuple[Overlap, ...] = ()
     """Those of all its changes."""
+    votes: tuple[Ballot, ...] = ()
+    """The votes on earlier versions of its change, oldest first."""
+    reply: str = ""
+    """Its agent's final message after the latest feedback."""
+    approval: Approval | None = None
+    """The approval of its latest held proposal, until that has landed."""
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:
@@ -387,6 +395,8 @@ class JobState(_State, frozen=True, kw_only=True):
     """The next turn of each role. None: the job's tasks take no turns."""
     usd: float = 0.0
     """The cost that proposals have reported, if the job has a pull request. Failed rounds report none."""
+    remembers_votes: bool = False
+    """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
 
     @property
     def ended(self) -> bool:

@@ -30,6 +30,7 @@ from codeconvoy.schemas.persistent_map import Draft
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
 from codeconvoy.schemas.tasks import EditWork, MergeWork, ReleaseWork, Task, TestWork, Work
 from codeconvoy.schemas.topics import partition_of
+from codeconvoy.schemas.votes import Ballot
 
 MAX_FEEDBACK = 5
 MAX_FEEDBACK_CHARS = 20_000
@@ -227,7 +228,10 @@ class Step:
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)
         )
         if earlier is not None:
-            state = msgspec.structs.replace(state, changed=earlier.changed)
+            veto = Ballot(
+                voter=earlier.rejected_by, approved=False, comments=earlier.rejection, is_arbiter=True
+            )
+            state = msgspec.structs.replace(state, changed=earlier.changed, votes=(veto,) * bool(veto.voter))
             if earlier.is_done:
                 self.move(state, Happening.LANDED, change=self.job.change, delivered=task.last_message)
                 return
@@ -351,7 +355,9 @@ def queued(state: TaskState) -> Task:
             work=MergeWork(proposal=begun.proposal, merge=begun.merge, files=begun.files, tried=begun.tried),
         )
     if state.acceptance is not None and (approval := state.acceptance.approval) is not None:
-        return msgspec.structs.replace(task, role=MERGE_ROLE, work=ReleaseWork(approval=approval))
+        reworked = state.acceptance.held if state.acceptance.is_reworked else None
+        release = ReleaseWork(approval=approval, reworked=reworked)
+        return msgspec.structs.replace(task, role=MERGE_ROLE, work=release)
     if state.strategy is not Strategy.LAST_WRITER_WINS or former is None:
         return task
     return msgspec.structs.replace(

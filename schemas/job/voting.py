@@ -13,7 +13,6 @@ from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import MAX_BALLOT_CHARS, PERSON, Ballot
 
 MAX_VOTER_CHARS = 200
-_CUT = " [the rest is left out]"
 
 
 def ballots_of(states: Iterable[TaskState]) -> tuple[Ballot, ...]:
@@ -32,10 +31,10 @@ def _ballot(state: TaskState, work: ReviewWork) -> Ballot:
     return Ballot(
         voter=voter,
         approved=approved,
-        comments=comments[:MAX_BALLOT_CHARS] + _CUT * (len(comments) > MAX_BALLOT_CHARS),
+        comments=comments,
         is_arbiter=bool(work.ballots),
         task_id=state.task.task_id,
-    )
+    ).shortened(MAX_BALLOT_CHARS)
 
 
 def objections_in(ballots: Sequence[Ballot]) -> str:

@@ -15,7 +15,7 @@ def must_hold(workspace: Workspace, proposed: Proposed) -> bool:
 
 
 def keeps_approval(proposed: Proposed) -> bool:
-    """Return whether a proposal is unmerged, or was merged by rules that need no judgement."""
-    if proposed.merge is None or proposed.merge.strategy is Strategy.THREE_WAY:
+    """Return whether a proposal is unmerged, or was merged in a way that needs no second review."""
+    if proposed.keeps_own_lines or proposed.merge is None or proposed.merge.strategy is Strategy.THREE_WAY:
         return True
     return proposed.merge.strategy is Strategy.STRUCTURAL and not proposed.needs_check

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.arbitration import open_decisions
+from codeconvoy.orchestrator.jobs.arbitration import OpenDecision, open_decisions
 from tests.support.agent_jobs import FILES, KEY, Place
 from tests.support.fleets import CORE, Fleet, unique_prefix
 from tests.support.git_repos import git
@@ -188,4 +188,67 @@ def test_a_person_decides_and_the_approval_survives_a_clean_merge(place: Place) 
     assert (job.status, job.tally.rejections, files["notes.txt"]) == ("succeeded", 4, b"two\n")
     assert files["calc.py"] == FILES["calc.py"].replace(b"a - b", b"a + b").replace(b"Sums", b"Arithmetic")
     assert [len(names) for names in reviewed_by(place)] == [2, 2]
+    assert fleet.audit().kept == []
+
+
+def test_a_change_that_a_person_has_rejected_goes_back_to_that_person(place: Place) -> None:
+    work = task(
+        author="echo 8080 > port; if heard keep the port; then echo Port 80 needs root; fi",
+        first="vote true",
+        second="heard second rejected: risky && heard keep the port && heard 80 needs root && vote true || "
+        "vote false risky",
+    )
+    fleet = place.fleet
+    job_id = fleet.submit(place.job(work, accept={"reviewers": ["first", "second"], "arbiter": "human"}))
+
+    def decision(job_id: str, approvals: int) -> OpenDecision:
+        job = fleet.wait_job(
+            job_id,
+            lambda job: job.ended or (open_decisions(job) and job.tally.approvals == approvals),
+            "a vote",
+        )
+        (found,) = open_decisions(job)
+        return found
+
+    fleet.convoy("reject", decision(job_id, 1).task_id, "keep the port").good()
+    again = decision(job_id, 3)
+    assert "keep the port" in fleet.convoy("task", "show", again.task_id).good().out
+    fleet.convoy("approve", again.task_id).good()
+    assert fleet.ended(job_id).status == "succeeded"
+    assert [len(names) for names in reviewed_by(place)] == [3]
+    assert fleet.audit().kept == []
+
+
+@pytest.mark.parametrize(
+    ("path", "resolve", "is_same"),
+    [
+        ("calc.py", "false", True),
+        ("notes.txt", "sed -i '/^[<=>|]/d' notes.txt", True),
+        ("notes.txt", "sed -i '/^[<=>|]/d' notes.txt; echo more >> notes.txt", False),
+    ],
+    ids=["rules", "rework", "rework with other lines"],
+)
+def test_changes_at_one_place_are_reviewed_again_only_if_their_lines_change(
+    place: Place, path: str, resolve: str, is_same: bool
+) -> None:
+    lines = [f"print({number})" for number in range(3)]
+    split = {"first": "vote true", "second": "vote false risky"}
+    tasks = [
+        task(author=f"if grep -q '^<<<' {path}; then {resolve}; else echo '{line}' >> {path}; fi", **split)
+        for line in lines
+    ]
+    fleet, accept = place.fleet, {"reviewers": list(split), "arbiter": "human"}
+    job_id = fleet.submit(place.job(*tasks, accept=accept, check="true"))
+    # Nothing lands until all changes are made, so each conflicts with those before it.
+    job, asked = fleet.wait_job(job_id, lambda job: len(open_decisions(job)) == 3, "all votes"), set()
+    while not job.ended:
+        for decision in open_decisions(job):
+            asked.add(decision.task_id)
+            fleet.convoy("approve", decision.task_id).good()
+        job = fleet.wait_job(
+            job_id, lambda job: job.ended or {one.task_id for one in open_decisions(job)} - asked, "a vote"
+        )
+    assert job.status == "succeeded", job.reason
+    assert (len(asked) == 3) is is_same
+    assert set(lines) <= set(place.files(f"convoy/{place.directory.name}")[path].decode().splitlines())
     assert fleet.audit().kept == []

@@ -84,7 +84,7 @@ class JobWorld:
         self.changes = 0
         """The number of the workspace's last change."""
         if job is not None:
-            self.say(JobSubmitted(spec=job))
+            self.say(JobSubmitted(spec=job, remembers_votes=True))
 
     # The log ------------------------------------------------------------------------------------
 

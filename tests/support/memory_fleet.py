@@ -255,7 +255,7 @@ class MemoryFleet:
 
     async def do(self, job_id: str, spec: JobSpec) -> JobState:
         """Submit a job, and wait for its end."""
-        await self.tell(job_id, JobSubmitted(spec=spec))
+        await self.tell(job_id, JobSubmitted(spec=spec, remembers_votes=True))
         return await self.end_of(job_id)
 
     async def end_of(self, job_id: str) -> JobState:

@@ -1,8 +1,9 @@
-"""Parts of a prompt that models and coding agents get alike: fenced data, and the request to arbitrate."""
+"""Parts of a prompt that models and coding agents get alike: fenced data, and what reviewers are told of other votes."""
 
 from collections.abc import Sequence
 from hashlib import sha256
 
+from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import Ballot
 
 DATA_NOTICE = (
@@ -23,4 +24,15 @@ def arbitration_parts(ballots: Sequence[Ballot]) -> tuple[str, str]:
         "You are the arbiter: the reviewers disagree, and your vote decides. Check each of their arguments "
         "against the code. If you reject the change, name the objections that hold.",
         "\n\n".join(fenced(f"The vote of {ballot.voter}", str(ballot)) for ballot in ballots),
+    )
+
+
+def discussion_parts(work: ReviewWork) -> tuple[str, str]:
+    """Return the request to follow up on earlier votes, and these votes with the author's reply."""
+    votes = (fenced(f"An earlier vote of {ballot.voter}", str(ballot)) for ballot in work.earlier_votes)
+    reply = [fenced("The author's reply", work.reply)] if work.reply else []
+    return (
+        "Earlier versions of this change have been reviewed. For each objection, check whether it is fixed "
+        "now, or the author's reply refutes it. If neither, it still holds, also if nothing has changed.",
+        "\n\n".join((*votes, *reply)),
     )

@@ -87,8 +87,8 @@ def _result(task: Task, answer: Answer) -> Result:
         case ReviewWork(lens=lens, held=held), Vote(approved=approved, comments=comments):
             cut = tuple(comment[:MAX_COMMENT_CHARS] for comment in comments[:MAX_COMMENTS])
             return Reviewed(approved=approved, lens=lens, comments=cut, held=held)
-        case EditWork(), Edits(reply=reply):
-            return Worked(summary=reply, delivered=task.last_message)
+        case EditWork(feedback=feedback), Edits(reply=reply, summary=summary):
+            return Worked(summary=reply, delivered=task.last_message, reply=summary if feedback else "")
         case TestWork(), Edits():
             return Worked(is_test=True)
     raise AgentError(f"{type(answer).__name__} is no answer to {type(task.work).__name__}")

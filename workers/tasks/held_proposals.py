@@ -7,16 +7,17 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.events import Mode, Usage
 from codeconvoy.schemas.proposals import NOT_QUEUED, Edit, Proposed
-from codeconvoy.schemas.tasks import Task
-from codeconvoy.schemas.votes import Approval, HeldProposal
+from codeconvoy.schemas.tasks import ReleaseWork, Task
+from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.contract import WholeChange
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
 from codeconvoy.workers.projection.protocol import Records, SeenFile
 from codeconvoy.workers.resolution.object_store import object_store
+from codeconvoy.workers.resolution.own_lines import Revision, has_same_lines
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,7 @@ class HeldProposals:
         await self.files.workspaces.snapshot(workspace, (), held.snapshot)
         edits = [await self._rebase(workspace, edit, held.snapshot) for edit in record.payload.edits]
         changing = tuple(edit for edit in edits if edit.base != edit.result)
-        return replace(record.payload, edits=changing, dequeues=NOT_QUEUED, stamp=None)
+        return replace(record.payload, edits=changing, dequeues=NOT_QUEUED, stamp=None, keeps_own_lines=False)
 
     async def _rebase(self, workspace: str, edit: Edit, snapshot: int) -> Edit:
         base = await self.files.version(workspace, edit.path, snapshot)
@@ -50,17 +51,43 @@ class HeldProposals:
 
     async def change_of(self, workspace: str, proposed: Proposed) -> WholeChange:
         """Return a proposal as its tester and reviewers see it."""
+        return await asyncio.to_thread(compare_files, *await self._versions(workspace, proposed))
+
+    async def _versions(
+        self, workspace: str, proposed: Proposed
+    ) -> tuple[Sequence[SeenFile], Sequence[SeenFile]]:
+        """Return the edited files before and after a proposal, with their contents."""
         bases = [SeenFile(edit.path, edit.base, offset=edit.found_at) for edit in proposed.edits]
         before = await self.files.fill(workspace, bases)
         after = [
             SeenFile(edit.path, edit.result, content=old.content if _keeps_content(edit) else edit.content)
             for edit, old in zip(proposed.edits, before, strict=True)
         ]
-        return await asyncio.to_thread(compare_files, before, after)
+        return before, after
 
-    async def release(self, task: Task, approval: Approval) -> Proposed:
-        """Return an accepted proposal in the form that can land."""
+    async def keeps_own_lines(self, workspace: str, reviewed: Proposed, merged: Proposed) -> bool:
+        """Return whether two forms of a change edit the same files, and add and remove the same lines."""
+        if _outline(reviewed) != _outline(merged):
+            return False
+        revisions = [
+            {
+                old.path: Revision(old.content or b"", new.content or b"")
+                for old, new in zip(*await self._versions(workspace, proposed), strict=True)
+            }
+            for proposed in (reviewed, merged)
+        ]
+        same = (has_same_lines(path, revision, revisions[1][path]) for path, revision in revisions[0].items())
+        return await asyncio.to_thread(all, same)
+
+    async def release(self, task: Task, work: ReleaseWork) -> Proposed:
+        """Return an accepted proposal in the form that can land, or its rework in one that is held again."""
+        approval = work.approval
         proposed = await self.read(task.workspace, approval.held)
+        if work.reworked is not None:
+            reworked = await self.read(task.workspace, work.reworked)
+            if not await self.keeps_own_lines(task.workspace, proposed, reworked):
+                return replace(reworked, terms=task.terms, merge=None)
+            proposed = replace(reworked, keeps_own_lines=True)
         return replace(
             proposed,
             terms=replace(task.terms, hold=False),
@@ -68,6 +95,14 @@ class HeldProposals:
             extends=None,
             approval=replace(approval, merged_by=proposed.merge.strategy if proposed.merge else None),
         )
+
+
+def _outline(proposed: Proposed) -> set[tuple[str, Mode | None, Mode | None]]:
+    """Return the paths that a proposal edits, with their modes before and after; None if there is no file."""
+    return {
+        (edit.path, edit.base.mode if edit.base else None, edit.result.mode if edit.result else None)
+        for edit in proposed.edits
+    }
 
 
 def _keeps_content(edit: Edit) -> bool:

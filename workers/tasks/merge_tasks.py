@@ -13,8 +13,10 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Strategy, Usage
 from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.merge_rules import needs_check
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Edit, Proposed
 from codeconvoy.schemas.tasks import MergeWork, ReleaseWork, Task
+from codeconvoy.schemas.workspace.holding import keeps_approval
 from codeconvoy.workers.agents.contract import Agent, Context, Edits, Intent, Merge
 from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
 from codeconvoy.workers.git.attributes import Attributes, names_above
@@ -55,7 +57,7 @@ class MergeTasks(Executor):
     async def execute(self, task: Task) -> Proposed:
         work = task.work
         if isinstance(work, ReleaseWork):
-            return await HeldProposals(self._files, self._records).release(task, work.approval)
+            return await HeldProposals(self._files, self._records).release(task, work)
         if not isinstance(work, MergeWork):
             raise AgentError(f"role {task.role} can't do {type(work).__name__}")
         record = await self._records.proposal(task.workspace, work.proposal)
@@ -81,7 +83,14 @@ class MergeTasks(Executor):
         edits = merged_edits(proposed, sides.now, merged, sides.contents)
         # A queued proposal is merged again, and still needs the check that its first merge needed.
         rules = tuple(sorted({*proposed.rules, *merged.rules}))
-        return msgspec.structs.replace(proposed, edits=edits, merge=work.merge, usage=usage, rules=rules)
+        result = msgspec.structs.replace(proposed, edits=edits, merge=work.merge, usage=usage, rules=rules)
+        if work.merge.strategy is Strategy.SEMANTIC or needs_check(merged.rules):
+            result = msgspec.structs.replace(result, keeps_own_lines=False)
+        if proposed.approval is None or not proposed.terms.is_gated or keeps_approval(result):
+            return result
+        held = HeldProposals(self._files, self._records)
+        is_same = await held.keeps_own_lines(task.workspace, proposed, result)
+        return msgspec.structs.replace(result, keeps_own_lines=is_same)
 
     async def _unite(self, workspace: str, merged: MergedTree) -> MergedTree:
         """Merge files by `merge=union`, if the workspace's `.gitattributes` say so."""

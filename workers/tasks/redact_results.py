@@ -6,6 +6,7 @@ import msgspec
 
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed, Unmerged, Void
 from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Planned, Result, Worked
+from codeconvoy.schemas.votes import MAX_BALLOT_CHARS
 from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000
@@ -32,7 +33,9 @@ def _redact_result(result: Result, redact: Redact) -> Result:
     if isinstance(result, Worked):
         # An answer is limited when it is read. Marks for secrets and for the cut can make it longer.
         return msgspec.structs.replace(
-            result, summary=clean_text(result.summary, redact, 2 * MAX_ANSWER_CHARS)
+            result,
+            summary=clean_text(result.summary, redact, 2 * MAX_ANSWER_CHARS),
+            reply=clean_text(result.reply, redact, MAX_BALLOT_CHARS),
         )
     return _redact_words(result, redact)
 

@@ -82,6 +82,8 @@ def again_message(task: Task, conflicts: Mapping[str, str], changes: Mapping[str
     """What is to be done in a further round. `changes` are as for `moved_message`."""
     parts = ["Your work has not been accepted yet.", *last_feedback(task)]
     parts.append("Your copy of the project now holds what others have changed since, with your edits on top.")
+    if task.terms.hold:
+        parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
     return "\n\n".join((*parts, *_news(conflicts, changes)))
 
 

@@ -5,9 +5,10 @@ from collections.abc import Sequence
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed
 from codeconvoy.workers.agents.contract import WholeChange
-from codeconvoy.workers.agents.prompt_parts import DATA_NOTICE, arbitration_parts, fenced
+from codeconvoy.workers.agents.prompt_parts import DATA_NOTICE, arbitration_parts, discussion_parts, fenced
 
 DIFF_FILE, VOTES_FILE = "convoy-change.diff", "convoy-reviews.txt"
+DISCUSSION_FILE = "convoy-earlier-reviews.txt"
 """Files in the agent's home."""
 MAX_INLINE_BYTES = 24_000
 """A longer diff or vote is only in its file: some programs take their message as one argument."""
@@ -23,6 +24,9 @@ def review_message(task: Task, instructions: str, change: WholeChange, vote_path
         f"{work.lens}. Reject the change only for faults that should stop a merge, not for matters of taste.",
         *_change_parts(task, change),
     ]
+    if work.earlier_votes:
+        request, votes = discussion_parts(work)
+        parts += [request, f"The earlier votes and the reply are in ~/{DISCUSSION_FILE}.", _if_short(votes)]
     if work.ballots:
         request, votes = arbitration_parts(work.ballots)
         parts += [request, f"The votes are in ~/{VOTES_FILE}.", _if_short(votes)]

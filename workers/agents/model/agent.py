@@ -303,9 +303,12 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
 
 
 def _may_be_quoted(context: Context, reply: str) -> bool:
-    """Return whether the vote in a reply could be a quotation from the files under review."""
+    """Return whether the vote in a reply could be a quotation from the files under review, or their author."""
     files = (context.file, context.base, *context.others, *(context.change.before if context.change else ()))
-    if not any(file and _VOTE_LIKE.search(file.content or b"") for file in files):
+    texts = [file.content or b"" for file in files if file]
+    if isinstance(work := context.task.work, ReviewWork):
+        texts.append(work.reply.encode())
+    if not any(map(_VOTE_LIKE.search, texts)):
         return False
     parts = answer_of(reply, _bare_object).parts
     return len(parts) != 1 or parts[0].item is None

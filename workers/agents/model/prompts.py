@@ -19,7 +19,7 @@ from codeconvoy.workers.agents.model.prompt_room import Fitting, map_part, other
 from codeconvoy.workers.agents.model.region_format import how as regions_how
 from codeconvoy.workers.agents.model.region_format import merged_charset, shown
 from codeconvoy.workers.agents.model.rework import Earlier, again_parts, earlier
-from codeconvoy.workers.agents.prompt_parts import DATA_NOTICE, arbitration_parts, fenced
+from codeconvoy.workers.agents.prompt_parts import DATA_NOTICE, arbitration_parts, discussion_parts, fenced
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import Message
@@ -207,6 +207,7 @@ def _edit(context: Context, work: EditWork) -> list[str]:
 
 
 def _review(context: Context, work: ReviewWork) -> list[str]:
+    discussion = discussion_parts(work) if work.earlier_votes else ()
     arbitration = arbitration_parts(work.ballots) if work.ballots else ()
     if context.change is not None:
         return [
@@ -214,12 +215,14 @@ def _review(context: Context, work: ReviewWork) -> list[str]:
             f"Review this change as a whole. Your role is {context.task.role}. "
             f"Look above all for: {work.lens}.",
             fenced("The change under review", context.change.diff),
+            *discussion,
             *arbitration,
         ]
     return [
         f"Review this change of {context.file.path}. Look above all for: {work.lens}.",
         diff_part("The change under review", context.base, context.file),
         file_part("The file after the change", context.file),
+        *discussion,
         *arbitration,
     ]
 

@@ -18,6 +18,7 @@ from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed, no_
 from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Vote, WholeChange
+from codeconvoy.workers.agents.prompt_parts import discussion_parts
 from codeconvoy.workers.checkouts.checkout import Collected
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.directory import Directory
@@ -49,6 +50,8 @@ async def review(runs: AgentRuns) -> Proposed:
     task = replace(runs.task, work=replace(work, lens=tools.lens))
     opening = _open_file(runs, work.since) if work.held is None else _open_held(runs, work.held)
     async with opening as (run, change):
+        if work.earlier_votes:
+            _give(run, review_messages.DISCUSSION_FILE, discussion_parts(work)[1])
         if work.ballots:
             _give(run, review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
         description = review_messages.review_message(task, tools.instructions, change, VOTE.path)

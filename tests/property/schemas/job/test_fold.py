@@ -13,8 +13,9 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, TaskStatus
 from codeconvoy.schemas.job.step import AnswerSubmission
+from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.waits import next_wait
-from codeconvoy.schemas.job_facts import JobFact
+from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission, VoteCast
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
 from codeconvoy.schemas.results import (
     Asked,
@@ -59,6 +60,7 @@ SHAPES: list[dict[str, object]] = [
     {"tasks": IN_ORDER},
     {"tasks": SIDE_BY_SIDE, "files": ()},
     {"accept": ACCEPT},
+    {"accept": ACCEPT, "tasks": (TaskSpec(role="g1"), TaskSpec(role="g2")), "files": ()},
     {"planner": "planner"},
 ]
 SEEDS = st.integers(0, 2**32)
@@ -89,7 +91,8 @@ class RandomWorld(JobWorld):
 
     def __init__(self, job: JobSpec, seed: int) -> None:
         self.random = random.Random(seed)
-        super().__init__(job)
+        super().__init__()
+        self.say(JobSubmitted(spec=job, may_use_gate=True, remembers_votes=True))
 
     def happen(self) -> None:
         """One thing happens."""
@@ -114,7 +117,12 @@ class RandomWorld(JobWorld):
             case "close" if self.state.closes:
                 self.answer_close()
             case _:
-                pass
+                self.vote()
+
+    def vote(self) -> None:
+        for task_id in [task_id for task_id, state in self.state.tasks.items() if awaits_vote(state)][:1]:
+            vote = VoteCast(task_id=task_id, approved=self.random.random() < 0.5, person="me")
+            self.say(CommandSubmitted(submission=Submission(offset=len(self.log)), action=vote))
 
     def answer_close(self) -> None:
         if not self.state.is_closed:
@@ -143,7 +151,7 @@ class RandomWorld(JobWorld):
         likely = self.random.random() < 0.6
         match task.work:
             case ImportWork(paths=paths):
-                return Imported(commit="c0ffee", files=tuple(dict.fromkeys(FILES + paths)))
+                return Imported(commit="c0ffee", files=tuple(dict.fromkeys(FILES + paths)), has_gate=True)
             case EditWork() if self.random.random() < 0.1:
                 return Asked(question="which?", delivered=task.last_message)
             case EditWork():
@@ -195,6 +203,20 @@ def test_every_job_ends_with_a_reason_after_a_bounded_number_of_rounds(
     assert world.state.reason
     assert all(state.task.round <= 20 for state in world.state.tasks.values())
     _fold_again(world.log, world.state)
+
+
+def test_a_job_ends_although_a_fact_queues_its_last_task_for_the_gate() -> None:
+    job = spec(
+        tasks=SIDE_BY_SIDE,
+        files=(),
+        pipeline=Pipeline(generate=("g1", "g2"), review=(), test=()),
+        check="make test",
+        human=HumanSpec(deadline_seconds=100),
+        deadline_seconds=25,
+    )
+    world = world_after(job, seed=13424, steps=30)
+    world.drain()
+    assert world.state.ended
 
 
 def _fold_again(log: Sequence[JobFact], state: JobState) -> None:

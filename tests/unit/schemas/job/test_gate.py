@@ -47,6 +47,17 @@ def test_the_gate_is_asked_again_and_only_the_deadline_of_the_job_ends_the_wait(
     world.ends(JobStatus.TIMED_OUT, "waits for the gate")
 
 
+def test_a_closed_job_never_waits_for_the_gate() -> None:
+    world = started()
+    world.writes(world.one(EditWork), "a.py")
+    world.closes()
+    world.checks()
+    world.queues(world.one(PublishWork)[0])
+    assert world.doing() == ["PublishWork"]
+    world.publishes()
+    world.ended(JobStatus.SUCCEEDED)
+
+
 def test_repeated_facts_do_not_move_a_task_between_queue_and_merge() -> None:
     world = started()
     task, _ = world.one(EditWork)

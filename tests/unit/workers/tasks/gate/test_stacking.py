@@ -2,9 +2,11 @@
 
 import pytest
 
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.votes import Approval, HeldProposal
 from codeconvoy.schemas.workspace.holding import keeps_approval
 from tests.support.gate_world import GateWorld
 
@@ -34,6 +36,22 @@ def test_another_rule_lands_in_a_passed_batch_and_loses_its_approval() -> None:
     landed = append(world, b"a.f()\n", b"a.g()\n", b"a.h()\n")
     assert (world.holds(), world.state.green) == ({"m.py": BASE + b"a.f()\na.g()\na.h()\n"}, 3)
     assert (landed.rules, keeps_approval(landed)) == (("statements",), False)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "then"),
+    [
+        (b"a.f(1)\na.g()\n", b"a.f(1)\na.h()\n", AnswerKind.LANDED),
+        (b"a.g(1)\n", b"a.f(2)\n", AnswerKind.HELD),
+    ],
+)
+def test_an_approval_survives_if_the_change_keeps_its_lines(first, second, then) -> None:
+    world = GateWorld({"m.py": BASE + b"a.f(1)\n"})
+    approval = Approval(held=HeldProposal(proposal=0, snapshot=0))
+    for task, text in (("first", first), ("second", second)):
+        world.queue(task, {"m.py": BASE + text}, strategies=DEFAULT_STRATEGIES, approval=approval)
+    world.drain()
+    assert world.answer("second").kind is then
 
 
 def test_without_a_gate_it_goes_to_rework() -> None:

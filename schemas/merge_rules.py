@@ -23,6 +23,8 @@ class MergeRule(StrEnum):
     ELEMENTS = "elements"
     NEIGHBOURS = "neighbours"
     PARTS = "parts"
+    DECLARATIONS = "declarations"
+    OPTIONS = "options"
 
 
 SAFE_RULES = frozenset(

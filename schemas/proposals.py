@@ -183,7 +183,7 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     authors: tuple[str, ...] = ()
     """The ids of the author's task, in this job and in those that it continues. Their changes are its own."""
     keeps_own_lines: bool = False
-    """The approval has survived a conflict only because the change adds and removes the same lines as before."""
+    """The approval has survived a conflict only because the change still adds and removes the same lines."""
 
     @property
     def start(self) -> int:

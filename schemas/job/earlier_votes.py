@@ -1,4 +1,4 @@
-"""Keeps the votes on earlier versions of a change: for its reviewers, and so that a person's rejection holds."""
+"""Keeps the votes on earlier versions of a change: for reviewers, and so that a person's rejection holds."""
 
 from collections.abc import Iterable, Sequence
 

@@ -8,18 +8,23 @@ from codeconvoy.schemas.events import Strategy, Tried
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Command, Dispatch, Propose, Say, strategies_for
+from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CloseAnswered,
+    CommandSubmitted,
     FactPayload,
     JobFact,
     JobStatus,
     JobSubmitted,
     MergeBegun,
+    MessageSent,
     Queued,
     RoundAnswered,
+    Submission,
     TaskDelayed,
+    VoteCast,
 )
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.proposals import Close, MergeTry, Void
@@ -320,3 +325,15 @@ class JobWorld:
     def stages(self) -> dict[str, str]:
         """The stage of each unit."""
         return {unit_id: str(unit.stage) for unit_id, unit in self.state.units.items()}
+
+
+def cast(world: JobWorld, action: VoteCast | MessageSent) -> None:
+    """A user sends a command."""
+    world.say(CommandSubmitted(submission=Submission(offset=len(world.log)), action=action))
+
+
+def decide(world: JobWorld, approved: bool) -> str:
+    """A person votes on the one change that waits for that. Return the id of the person's task."""
+    (task_id,) = (task_id for task_id, state in world.state.tasks.items() if awaits_vote(state))
+    cast(world, VoteCast(task_id=task_id, approved=approved, person="me", comment="my view"))
+    return task_id

@@ -1,4 +1,4 @@
-"""Parts of a prompt that models and coding agents get alike: fenced data, and what reviewers are told of other votes."""
+"""Parts of a prompt that models and coding agents get alike: fenced data, and other reviewers' votes."""
 
 from collections.abc import Sequence
 from hashlib import sha256

@@ -303,7 +303,7 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
 
 
 def _may_be_quoted(context: Context, reply: str) -> bool:
-    """Return whether the vote in a reply could be a quotation from the files under review, or their author."""
+    """Return whether the vote in a reply could be a quotation from the reviewed files or their author."""
     files = (context.file, context.base, *context.others, *(context.change.before if context.change else ()))
     texts = [file.content or b"" for file in files if file]
     if isinstance(work := context.task.work, ReviewWork):

@@ -1,7 +1,8 @@
 """Gives each item its kind, name and rank, from the table of its language and from where it stands."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import takewhile
 
 from tree_sitter import Node
 
@@ -10,6 +11,10 @@ from codeconvoy.workers.resolution.structural.languages import Syntax
 
 _ORDERED_CLASS = re.compile(rb"dataclass|NamedTuple|Struct\b|@(?:attrs?\.|define|frozen)")
 _DEPENDENCIES = re.compile(rb"dependenc|require|^(?:deps|extras|features|members|workspaces)$", re.IGNORECASE)
+_PACKAGE_TABLES = re.compile(
+    rb"(?i)(?:^|\.)(?:(?:dev|peer|optional|build)-?)?(?:dependencies|dependency-groups|require(?:-dev)?)$"
+)
+_PACKAGE_LISTS = (b"requires", b"deps", b"members", b"workspaces")
 _PACKAGE = re.compile(rb"""(?:- +)?["']?(@?\w[\w./-]*+)(?!:)""")
 _TEST = re.compile(rb"""(?:it|test|describe)(?:\.\w+)?\(\s*(["'`]).*?\1""")
 _OWN_ATTRIBUTE = re.compile(rb"(?:self|this)\.#?\w+")
@@ -74,11 +79,48 @@ def target(node: Node) -> bytes:
     return field(node, *_NAME_FIELDS) or (node.named_children or [node])[0].text or b""
 
 
+def values_of(syntax: Syntax, item: Item) -> list[Node]:
+    """Return the values that an item gives to its names. Only Go declares several in one item."""
+    found, pending = [], [core(syntax, item.node)] if item.node else []
+    while pending:
+        node = pending.pop()
+        if node.type in ("const_declaration", "var_spec_list"):
+            pending += node.named_children
+        elif value := next(
+            filter(None, map(node.child_by_field_name, ("value", "right", "arguments"))), None
+        ):
+            found.append(value)
+        elif node.type in ("pair", "jsx_attribute"):
+            found += [one for one in node.named_children[1:] if not one.is_extra]
+    return [_unwrapped(value) for value in found]
+
+
+def is_dependency(syntax: Syntax, item: Item) -> bool:
+    """Whether an item of a data file is a package's dependency, or a whole list of them."""
+    if not syntax.is_data or item.kind is not ItemKind.ENTRY or item.node is None:
+        return False
+    around = (item.node, *ancestors(item.node))
+    if item.type.endswith(("pair", "table")):  # the keys of a list's member are options
+        keys = _keys(takewhile(lambda one: not one.type.endswith(("array", "sequence")), around))
+    elif (keys := _keys(around)) and keys[0] in _PACKAGE_LISTS:
+        return True
+    return any(map(_PACKAGE_TABLES.search, keys[:2]))
+
+
+def _keys(nodes: Iterable[Node]) -> list[bytes]:
+    return [_key(one) for one in nodes if one.type.endswith("pair") or one.type == "table"]
+
+
+def _unwrapped(value: Node) -> Node:
+    while value.type in ("expression_list", "literal_element") and value.named_child_count == 1:
+        value = value.named_children[0]
+    return value
+
+
 def _default_kind(syntax: Syntax, parent: Node) -> ItemKind:
     kind = syntax.lists.get(parent.type) or syntax.comma_lists.get(parent.type, ItemKind.PART)
     if syntax.is_data and kind is ItemKind.ELEMENT:
-        keys = [_key(one) for one in ancestors(parent) if one.type.endswith(("pair", "table"))]
-        return ItemKind.ENTRY if any(map(_DEPENDENCIES.search, keys[:2])) else kind
+        return ItemKind.ENTRY if any(map(_DEPENDENCIES.search, _keys(ancestors(parent))[:2])) else kind
     if parent.parent and parent.type in ("list", "tuple"):
         return {b"__all__": ItemKind.IMPORT, b"__slots__": ItemKind.FIELD}.get(
             field(parent.parent, "left"), kind

@@ -13,7 +13,7 @@ from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.structural.items import Unmergeable, pick
 from codeconvoy.workers.resolution.structural.languages import SYNTAXES
 from codeconvoy.workers.resolution.structural.nodes import MAX_DEPTH, TreeMerge
-from codeconvoy.workers.resolution.structural.prose import merge_changelog, merge_prose
+from codeconvoy.workers.resolution.structural.prose import merge_changelog, merge_prose, prose_rules
 from codeconvoy.workers.resolution.validate import objections
 
 MAX_BYTES = 1024 * 1024
@@ -79,4 +79,4 @@ def _merge(path: str, texts: Sequence[bytes]) -> tuple[bytes, set[MergeRule]]:
         raise Unmergeable("both sides wrote the whole text")
     if _CHANGELOG.search(PurePosixPath(path).name):
         return merge_changelog(texts, newline), {MergeRule.CHANGELOG}
-    return merge_prose(texts, newline), {MergeRule.PROSE}
+    return merge_prose(texts, newline), prose_rules(texts)

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from tree_sitter import Node
 
-from codeconvoy.workers.resolution.structural.classify import ancestors, class_header, core, field, target
+from codeconvoy.workers.resolution.structural.classify import ancestors, field, target
 from codeconvoy.workers.resolution.structural.items import (
     OURS,
     THEIRS,
@@ -51,26 +51,6 @@ def check_variables(syntax: Syntax, functions: Sequence[Node]) -> None:
     for name in sorted((ours.keys() & theirs.keys()) - base.keys()):
         if ours[name] != theirs[name]:
             raise Unmergeable(f"both sides add the variable {_shown(name)}")
-
-
-def check_values(syntax: Syntax, parent: Node, slots: Sequence[Slot]) -> None:
-    """Refuse an enumeration to which both sides add the same value under different names."""
-    is_enum = parent.type.startswith(("enum_", "const_")) or re.search(
-        rb"Enum|Flag|Choices", class_header(parent)
-    )
-    sides: dict[bytes, bool] = {}
-    for slot in slots:
-        item = slot.item
-        if (
-            (slot.ours and slot.theirs)
-            or not item.node
-            or item.kind not in (ItemKind.FIELD, ItemKind.PARAMETER)
-        ):
-            continue
-        value = field(core(syntax, item.node), "value", "right", "arguments")
-        counts = value and not value.endswith(b"auto()") if is_enum else _continues_series(item, value, slots)
-        if counts and sides.setdefault(value, bool(slot.ours)) != bool(slot.ours):
-            raise Unmergeable(f"both sides give the value {_shown(value)} to a new name")
 
 
 def check_callers(parents: Sequence[Node], versions: Sequence[ItemList], slots: Sequence[Slot]) -> None:
@@ -150,18 +130,6 @@ def _prepares_error(assignment: Node) -> bool:
         following is not None
         and following.type in _RAISES
         and target(assignment) in count_words(following.text or b"")
-    )
-
-
-def _continues_series(item: Item, value: bytes, slots: Sequence[Slot]) -> bool:
-    """Whether a constant has the number after that of an old one, as in an enumeration without a type."""
-    if not (item.name.isupper() and value.isdigit() and len(value) < 20):
-        return False
-    previous = b"=%d" % (int(value) - 1)
-    return any(
-        one.base.name.isupper() and one.base.compact.rstrip(b";").endswith(previous)
-        for one in slots
-        if one.base
     )
 
 

@@ -10,6 +10,7 @@ from tree_sitter import Node
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.structural import hazards
+from codeconvoy.workers.resolution.structural.claims import check_claims
 from codeconvoy.workers.resolution.structural.items import (
     BASE,
     OURS,
@@ -24,7 +25,7 @@ from codeconvoy.workers.resolution.structural.items import (
 from codeconvoy.workers.resolution.structural.languages import Syntax
 from codeconvoy.workers.resolution.structural.layout import ListWriter
 from codeconvoy.workers.resolution.structural.matching import match
-from codeconvoy.workers.resolution.structural.prose import merge_docstring, merge_prose
+from codeconvoy.workers.resolution.structural.prose import merge_docstring, merge_prose, prose_rules
 from codeconvoy.workers.resolution.structural.rules import rules_for
 from codeconvoy.workers.resolution.structural.sequences import combine
 from codeconvoy.workers.resolution.structural.syntax import (
@@ -136,7 +137,7 @@ class TreeMerge:
         if base.node is None:
             return self._merge_comments(texts, items)
         if base.kind is ItemKind.PROSE:
-            self.rules.add(MergeRule.PROSE)
+            self.rules |= prose_rules(texts)
             return merge_docstring(texts, self._line_break(items[OURS], OURS))
         for one, other in ((BASE, OURS), (BASE, THEIRS), (OURS, THEIRS)):
             if is_reformatted(self._syntax, items[one], items[other]):
@@ -175,7 +176,7 @@ class TreeMerge:
         self.rules.update(rules_for(syntax, versions[BASE], ours, theirs))
         if len({version.head.translate(None, b"( ") for version in versions[1:]}) > 1:
             self.rules.add(MergeRule.PARTS)
-        hazards.check_values(syntax, nodes[OURS], slots)
+        check_claims(syntax, versions[BASE].items, slots)
         hazards.check_callers(nodes, versions, slots)
         has_commas = nodes[OURS].type in syntax.comma_lists
         has_lines = any(node.type in syntax.lists or node.type == "decorated_definition" for node in nodes)

@@ -3,8 +3,11 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 
+from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.resolution.structural.claims import check_claims
 from codeconvoy.workers.resolution.structural.items import (
     OURS,
     THEIRS,
@@ -33,6 +36,7 @@ _UNIT = re.compile(
     """,
     re.VERBOSE,
 )
+_DOCTEST = re.compile(rb">>> .*")
 _QUOTED = re.compile(rb"([rRuU]?(\"{3}|'{3}))(.*)\2", re.DOTALL)
 _RELEASE = re.compile(rb"\d\.\d|unreleased", re.IGNORECASE)
 _SENTENCE_WORDS = 6
@@ -49,6 +53,13 @@ def merge_prose(texts: Sequence[bytes], line_break: bytes) -> bytes:
     """
     versions = [_split(text, line_break) for text in texts]
     return _write(versions, _combine(versions), line_break)
+
+
+def prose_rules(texts: Sequence[bytes]) -> set[MergeRule]:
+    """Return the rules that a merge of prose needs. The doctests of one text are one program."""
+    base, ours, theirs = (_DOCTEST.findall(text) for text in texts)
+    has_code = len({tuple(base), tuple(ours), tuple(theirs)}) == len(texts)
+    return {MergeRule.PROSE, MergeRule.STATEMENTS} if has_code else {MergeRule.PROSE}
 
 
 def merge_docstring(texts: Sequence[bytes], line_break: bytes) -> bytes:
@@ -100,7 +111,12 @@ def _combine(versions: Sequence[ItemList]) -> list[Slot]:
     for index in sorted(ours.kept.keys() ^ theirs.kept.keys()):
         if (ours.kept.get(index) or theirs.kept[index]).compact != base[index].compact:
             raise Unmergeable(f"both sides change {base[index]}")
-    return list(_without_repeats(combine(versions, ours, theirs)))
+    slots = list(_without_repeats(combine(versions, ours, theirs)))
+    headings = [number for number, slot in enumerate(slots) if slot.item.rank > 0]
+    for start, end in pairwise((0, *headings, len(slots))):
+        section = slots[start:end]
+        check_claims(None, [slot.base for slot in section if slot.base], section)
+    return slots
 
 
 def _without_repeats(slots: Sequence[Slot]) -> Iterator[Slot]:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.workers.resolution.structural.hazards import check_independent
+from codeconvoy.workers.resolution.structural.independence import are_related, is_independent
 from codeconvoy.workers.resolution.structural.items import Item, ItemKind, ItemList, Unmergeable
 from codeconvoy.workers.resolution.structural.languages import Syntax
 from codeconvoy.workers.resolution.structural.matching import ItemHunk, Matching
@@ -28,6 +29,14 @@ _INSERTING = {
     ItemKind.POSITIONAL: MergeRule.PARTS,
     ItemKind.PART: MergeRule.PARTS,
 }
+_DEPENDENT = {
+    MergeRule.IMPORTS: MergeRule.DECLARATIONS,
+    MergeRule.DEFINITIONS: MergeRule.DECLARATIONS,
+    MergeRule.FIELDS: MergeRule.DECLARATIONS,
+    MergeRule.KEYWORDS: MergeRule.OPTIONS,
+    MergeRule.ENTRIES: MergeRule.OPTIONS,
+}
+"""The rule that replaces a safe one if the order or the combination of the members can matter."""
 _SELF_CONTAINED = frozenset({ItemKind.IMPORT, ItemKind.DEFINITION, ItemKind.ENTRY, ItemKind.PROSE})
 """The meaning of these does not depend on the line next to them."""
 
@@ -61,9 +70,26 @@ def rules_for(syntax: Syntax, base: ItemList, ours: Matching, theirs: Matching) 
         if one.hunk.start == other.hunk.start and one.hunk.end == other.hunk.end:
             if one.is_in_place or other.is_in_place or are_equal(one.hunk.items, other.hunk.items):
                 continue
-            yield from _insertion_rules(syntax, one.hunk.items, other.hunk.items)
+            rules = set(_insertion_rules(syntax, one.hunk.items, other.hunk.items))
         elif one.first <= other.last and other.first <= one.last:
-            yield from _touching_rules(one, other)
+            rules = _touching_rules(one, other)
+        else:
+            continue
+        is_safe = not rules & _DEPENDENT.keys() or not _may_interact(syntax, base, one, other)
+        yield from rules if is_safe else (_DEPENDENT.get(rule, rule) for rule in rules)
+
+
+def _may_interact(syntax: Syntax, base: ItemList, one: _Edit, other: _Edit) -> bool:
+    """Whether both edits change code, and not all of it is known to be independent of its neighbours."""
+    if any(edit.kinds <= {ItemKind.PROSE} for edit in (one, other)):
+        return False
+    added = [[] if edit.is_in_place else edit.hunk.items for edit in (one, other)]
+    items = (
+        item
+        for edit in (one, other)
+        for item in (*base.items[edit.hunk.start : edit.hunk.end], *edit.hunk.items)
+    )
+    return are_related(*added) or not all(is_independent(syntax, item) for item in items)
 
 
 def _insertion_rules(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item]) -> Iterator[MergeRule]:

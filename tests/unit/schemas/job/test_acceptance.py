@@ -7,13 +7,12 @@ import pytest
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job.step import MAX_OVERTAKEN
-from codeconvoy.schemas.job.voting import awaits_vote
-from codeconvoy.schemas.job_facts import CommandSubmitted, JobStatus, Submission, VoteCast
+from codeconvoy.schemas.job_facts import JobStatus, VoteCast
 from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Reviewed, Tested
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReleaseWork, ReviewWork, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.job_world import EDITS_ONLY, JobWorld, cast, decide, spec
 
 TWO = ("a", "b")
 
@@ -49,16 +48,6 @@ class Review(JobWorld):
                 self.answer(task, result=vote)
             while (state := self.state.tasks[task.task_id]).status.is_open:
                 self.void(state.task, "it crashed")
-
-
-def cast(world: JobWorld, vote: VoteCast) -> None:
-    world.say(CommandSubmitted(submission=Submission(offset=len(world.log)), action=vote))
-
-
-def decide(world: JobWorld, approved: bool) -> str:
-    (task_id,) = (task_id for task_id, state in world.state.tasks.items() if awaits_vote(state))
-    cast(world, VoteCast(task_id=task_id, approved=approved, person="me", comment="my view"))
-    return task_id
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,9 @@ from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted, MessageSent
 from codeconvoy.schemas.job_spec import AcceptSpec, Pipeline, TaskSpec
 from codeconvoy.schemas.results import Imported, Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ImportWork, ReleaseWork, ReviewWork
-from tests.support.job_world import EDITS_ONLY, JobWorld, spec
-from tests.unit.schemas.job.test_acceptance import TWO, cast, decide
+from tests.support.job_world import EDITS_ONLY, JobWorld, cast, decide, spec
 
+TWO = ("a", "b")
 ACCEPT = AcceptSpec(reviewers=TWO, arbiter="human")
 
 

@@ -1,18 +1,15 @@
-"""Each rule and each trap of the structural merge.
+"""Each rule and each trap of the structural merge. `merge_examples` explains the notation."""
 
-An example is one text with choices: `«base¦ours¦theirs¦merged»`. If `merged` is left out, it is the side that
-has changed, or ours followed by theirs.
-"""
-
-import re
 from codecs import BOM_UTF8
 
 import pytest
 
+from codeconvoy.schemas.merge_rules import SAFE_RULES
 from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.standalone import merge_files
 from codeconvoy.workers.resolution.structural.files import MAX_BYTES, merge_structure
 from codeconvoy.workers.resolution.structural.items import Unmergeable
+from tests.support.merge_examples import examples, versions
 
 SAFE = [
     ("imports", "a.py", "from m import a«¦, c¦, b¦, b, c»\n"),
@@ -25,13 +22,17 @@ SAFE = [
     ("imports", "a.py", "a = b = c = 1\n__all__ = («'a', 'b', 'c'¦'a', 'b'¦'a', 'c'¦'a',»)\n"),
     ("imports", "a.py", "«¦from m import a, c\n¦from m import a, b\n¦from m import a, b, c\n»import x\n"),
     ("imports", "a.ts", "import { a«¦, b¦, c» } from 'm';\n"),
-    ("imports", "a.ts", "export * from './a';\n«¦export * from './b';\n¦export * from './c';\n»"),
+    ("imports", "a.ts", "export { a } from './a';\n«¦export { b } from './b';\n¦export { c } from './c';\n»"),
     ("imports", "a.go", 'package p\n\nimport (\n\t"a"\n«¦\t"c"\n¦\t"b"\n¦\t"b"\n\t"c"\n»)\n'),
     ("imports", "a.go", 'import «"a"¦(\n\t"a"\n\t"b"\n)¦(\n\t"a"\n\t"c"\n)¦(\n\t"a"\n\t"b"\n\t"c"\n)»\n'),
     ("imports", "a.rs", "use m::«a¦{a, b}¦{a, c}¦{a, b, c}»;\n"),
     ("imports", "A.java", "import m.A;\n«¦import m.B;\n¦import m.C;\n»\nclass D {}\n"),
     ("layout", "a.py", "f(«a, b¦\n    a,\n    b,\n¦a, c¦a, c»)\n"),
-    ("definitions", "a.py", "x = 1\n«¦\n\n@d\ndef f():\n    pass\n¦\n\n@d\ndef g():\n    pass\n»"),
+    (
+        "definitions",
+        "a.py",
+        "from m import cache\n«¦\n\n@cache\ndef f():\n    pass\n¦\n\n@cache\ndef g():\n    pass\n»",
+    ),
     ("definitions", "a.py", "class A:\n    x = 1  # é\n«¦\n    def f(s): ...  # f\n¦\n    def g(s): ...\n»"),
     ("definitions", "a.rs", "«¦/// A\n#[test]\nfn a() {}\n\n¦#[test]\nfn b() {}\n\n»#[test]\nfn c() {}\n"),
     ("definitions", "a.go", "package p\n«¦\n// F\nfunc (a A) F() {}\n¦\n// F\nfunc (b B) F() {}\n»"),
@@ -52,29 +53,25 @@ SAFE = [
         "def f(self):\n«¦    # B\n    self.b = 0\n¦    # C\n    self.c = 0\n»    self.a = 0\n",
     ),
     ("fields", "a.go", "type T struct {\n\tA int\n«¦\tB int // b\n¦\tC int\n»}\n"),
-    ("fields", "a.rs", "struct T {\n    a: u8,\n«¦    #[x]\n    b: u8,\n¦    c: u8,\n»}\n"),
+    ("fields", "a.rs", "struct T {\n    a: u8,\n«¦    #[cfg(x)]\n    b: u8,\n¦    c: u8,\n»}\n"),
     ("fields", "a.ts", "interface T {\n  a: 1;\n«¦  b?: 2;\n¦  c?: 2;\n»}\n"),
     ("fields", "A.java", "class A {\n«¦  int b = 1;\n¦  int c;\n»}\n"),
-    ("keywords", "a.py", "f(a«¦, x=1¦, y=2», **more)\n"),
-    ("keywords", "a.py", "f(«¦x=1¦y=2¦x=1, y=2»)\n"),
-    ("keywords", "a.py", "f(«a¦a, x=1¦\n  a,\n  y=2,\n¦\n  a,\n  x=1,\n  y=2,\n»)\n"),
-    ("keywords", "a.py", "f(\n  a=1,  # a\n«¦  x=1  # x\n¦  y=2  # y\n¦  x=1,  # x\n  y=2  # y\n»)\n"),
-    ("keywords", "a.go", "func f() {\n\tg(T{A: 1«¦, B: 2¦, C: 3»})\n}\n"),
-    ("keywords", "a.rs", "fn f() -> T {\n    T { a«¦, b: 2¦, c», ..d }\n}\n"),
-    ("keywords", "a.tsx", "const a = <A b«¦ c={1}¦ d» />;\n"),
-    ("entries", "a.json", '{\n  "a": 1«¦,\n  "c": 3¦,\n  "b": 2¦,\n  "b": 2,\n  "c": 3»\n}\n'),
-    ("entries", "a.json", '{\n  "a": «1¦2¦1»,\n  "b": «1¦1¦3»\n}'),
     ("entries", "a.toml", '[project]\ndependencies = [\n  "a",\n«¦  "b>=1",  # b\n¦  "c",\n»]\n'),
-    ("entries", "a.toml", "[t]\na = 1  # a\n«¦\n[u]\nx = 1\n¦b = 2\n¦b = 2\n\n[u]\nx = 1\n»\n# v\n[v]\n"),
-    ("entries", "a.toml", "a = 1\n«¦[b]\n¦c = 2\n¦c = 2\n[b]\n»"),
-    ("entries", "a.yaml", "a:\n  b: 1\n«¦  c: |\n    text\n¦  d: 2  # d\n»# e\ne: 1\n"),
-    ("entries", "a.yaml", "- «¦a: 1\n  ¦b: 1\n  »c: 1\n"),
     ("entries", "a.yaml", "dependencies:\n- a\n«¦- b=1\n¦- c\n»"),
     ("changelog", "CHANGELOG.md", "## Unreleased\n\n«¦- b\n  more\n¦- c\n»- a\n"),
     ("changelog", "CHANGELOG.md", "## Unreleased\n«¦\n- b\n¦\n- c\n¦\n- b\n- c\n»\n## 1.0\n"),
     ("changelog", "CHANGELOG.md", "- a\n«¦- b\n¦- c\n- b\n¦- b\n- c\n»"),
     ("changelog", "NEWS.md", "# N\n«¦## B\n- x\n¦## A\n- y\n## B\n- z\n¦## A\n- y\n## B\n- x\n- z\n»"),
     ("changelog", "CHANGES.rst", "1.0\n---\n\n-   a\n«¦-   b\n¦-   c\n»\n0.9\n---\n"),
+    ("keywords", "a.js", "const { a«¦, b¦, c» } = x;\n"),
+    ("entries", "a.json", '{"devDependencies": {\n  "a": "1"«¦,\n  "b": "^1"¦,\n  "c": "^1"»\n}}\n'),
+    ("entries", "Cargo.toml", '[dependencies]\na = "1"\n«¦b = "2"\n¦c = { version = "2" }\n»'),
+    ("fields", "a.py", "A = 1\n«¦B = 2\n¦C = 4\n»"),
+    ("fields", "a.py", "def f(self, b, c):\n    self.a = 0\n«¦    self.b = b\n¦    self.c = c\n»"),
+    ("fields", "a.ts", "let a;\n«¦export const b = () => 1;\n¦export const c = () => 2;\n»"),
+    ("definitions", "a.py", "x = 1\n«¦class A(ValueError): ...\n¦class B(ValueError): ...\n»"),
+    ("definitions", "a.rs", "struct A;\n«¦#[derive(Debug)]\nstruct B;\n¦#[derive(Debug)]\nstruct C;\n»"),
+    ("prose", "a.md", "# A\n«¦\n## B\n\n1. x\n¦\n## C\n\n1. y\n»"),
 ]
 CHECKED = [
     ("parameters", "a.py", "def f(a«¦, x=0¦, y=0»): ...\n"),
@@ -95,7 +92,20 @@ CHECKED = [
     ("elements", "a.rs", "fn f() {\n  match x {\n«¦    1 => a,\n¦    2 => b,\n»    _ => c,\n  }\n}\n"),
     ("neighbours", "a.py", "a = «1¦5¦1»\nb = «2¦2¦6»\n"),
     ("parts", "a.py", "«f¦g¦f»(a, n=«1¦1¦2»)\n"),
-    ("keywords parts", "a.py", "f(a«¦, x=1¦, b¦, b, x=1»)\n"),
+    ("options parts", "a.py", "f(a«¦, x=1¦, b¦, b, x=1»)\n"),
+    ("options", "a.py", "f(a«¦, x=1¦, y=2», **more)\n"),
+    ("options", "a.py", "f(«¦x=1¦y=2¦x=1, y=2»)\n"),
+    ("options", "a.py", "f(«a¦a, x=1¦\n  a,\n  y=2,\n¦\n  a,\n  x=1,\n  y=2,\n»)\n"),
+    ("options", "a.py", "f(\n  a=1,  # a\n«¦  x=1  # x\n¦  y=2  # y\n¦  x=1,  # x\n  y=2  # y\n»)\n"),
+    ("options", "a.go", "func f() {\n\tg(T{A: 1«¦, B: 2¦, C: 3»})\n}\n"),
+    ("options", "a.rs", "fn f() -> T {\n    T { a«¦, b: 2¦, c», ..d }\n}\n"),
+    ("options", "a.tsx", "const a = <A b«¦ c={1}¦ d» />;\n"),
+    ("options", "a.json", '{\n  "a": 1«¦,\n  "c": 3¦,\n  "b": 2¦,\n  "b": 2,\n  "c": 3»\n}\n'),
+    ("options", "a.json", '{\n  "a": «1¦2¦1»,\n  "b": «1¦1¦3»\n}'),
+    ("options", "a.toml", "[t]\na = 1  # a\n«¦\n[u]\nx = 1\n¦b = 2\n¦b = 2\n\n[u]\nx = 1\n»\n# v\n[v]\n"),
+    ("options", "a.toml", "a = 1\n«¦[b]\n¦c = 2\n¦c = 2\n[b]\n»"),
+    ("options", "a.yaml", "a:\n  b: 1\n«¦  c: |\n    text\n¦  d: 2  # d\n»# e\ne: 1\n"),
+    ("options", "a.yaml", "- «¦a: 1\n  ¦b: 1\n  »c: 1\n"),
 ]
 TRAPS = [
     ("by a position", "a.py", "def f(a«¦, x=0¦, y=0»): ...\n\n\nf(1«¦¦, 2»)\n"),
@@ -148,35 +158,21 @@ TRAPS = [
 ]
 
 
-def versions(example):
-    def choose(found, side):
-        base, ours, theirs, *merged = found[1].split("¦")
-        return (base, ours, theirs, *merged, "".join(one for one in (ours, theirs) if one != base))[side]
-
-    return [re.sub("(?s)«(.*?)»", lambda one, i=side: choose(one, i), example).encode() for side in range(4)]
-
-
-def examples(rows):
-    return pytest.mark.parametrize(
-        ("expected", "path", "example"), rows, ids=[f"{a} {b}" for a, b, _ in rows]
-    )
-
-
 @examples(SAFE + CHECKED)
 def test_a_rule_gives_the_text_and_is_named(expected, path, example):
     *sides, merged = versions(example)
     assert merge_structure(path, Sides(*sides), is_checked_later=True) == (merged, tuple(expected.split()))
 
 
-@examples(SAFE)
+@examples(SAFE + CHECKED)
 def test_line_ends_and_the_byte_order_mark_stay(expected, path, example):
     *sides, merged = (BOM_UTF8 + text.replace(b"\n", b"\r\n") for text in versions(example))
-    assert merge_files(*sides, path) == (merged, "")
+    assert merge_files(*sides, path, is_checked_later=expected not in SAFE_RULES) == (merged, "")
 
 
 @examples(CHECKED)
 def test_a_rule_that_needs_a_check_is_not_used_without_one(expected, path, example):
-    with pytest.raises(Unmergeable, match=rf"needs a check of the result \({expected.split()[-1]}\)"):
+    with pytest.raises(Unmergeable, match=rf"needs a check of the result \({', '.join(expected.split())}\)"):
         merge_structure(path, Sides(*versions(example)[:3]))
 
 

@@ -26,7 +26,7 @@ Comment = Annotated[
 
 
 def approve(task: TaskArgument, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
-    """Accept a change after a split vote.
+    """Accept a change after a split vote, or a new version of one that you have rejected.
 
     `convoy task show TASK` shows the votes, and with `--diff` the change.
 
@@ -40,7 +40,7 @@ def approve(task: TaskArgument, comment: Comment = "", output: OutputOption = Ou
 def reject(task: TaskArgument, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
     """Send a change back after a split vote.
 
-    Its author gets your comment and the reviewers' objections.
+    Its author gets your comment and the reviewers' objections. No later version lands without your approval.
 
     ```sh
     convoy reject 5f0c81 "Keep the old signature"

@@ -141,7 +141,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     ),
     "quorum of one": FleetBug(
         {
-            "codeconvoy.schemas.job.acceptance.decide": lambda ballots, quorum, _: decide(
+            "codeconvoy.schemas.job.acceptance.decide": lambda ballots, quorum, _, is_vetoed: decide(
                 ballots, min(quorum, 1), False
             )
         },

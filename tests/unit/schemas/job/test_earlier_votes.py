@@ -4,6 +4,7 @@ import pytest
 
 from codeconvoy.orchestrator.cli.review_view import decision_lines
 from codeconvoy.orchestrator.jobs.arbitration import open_decisions
+from codeconvoy.orchestrator.jobs.retry import _Leftovers
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.earlier_votes import MAX_EARLIER_VOTES
 from codeconvoy.schemas.job.follow_up import follow_up
@@ -115,12 +116,14 @@ def test_the_next_change_of_a_task_starts_without_votes():
     assert world.state.tasks[task.task_id].votes == ()
 
 
-def test_a_rejection_holds_in_a_later_job():
+@pytest.mark.parametrize("is_retry", [True, False])
+def test_a_rejection_holds_in_a_later_job(is_retry):
     world = rejected(max_rounds=2)
     vote(world, False, False)
     world.ends(JobStatus.FAILED)
     (author,) = (state for state in world.state.tasks.values() if state.task.role == "author")
-    later = started(follow_up(world.state, [author]))
+    retry = _Leftovers(world.state, world.state.spec, {}, (), ()).plan()
+    later = started(retry if is_retry else follow_up(world.state, [author]))
     hold(later)
     vote(later, True, True)
     assert [str(one.rejection) for one in open_decisions(later.state)] == ["arbiter me rejected: my view"]

@@ -45,3 +45,8 @@ def test_an_approval_survives_only_a_clean_merge(
         merged = replace(released, edits=(edit("a", b"1", b"12"),), merge=verdict.conflict.merge, rules=rules)
         verdict = log.add(record(merged))
     assert verdict.answer.kind is kind
+
+
+def test_an_approval_that_rests_on_the_same_lines_never_lands_without_a_gate() -> None:
+    released = replace(proposed(edit("a", b"0", b"2")), approval=APPROVAL, keeps_own_lines=True)
+    assert ProposalLog({"a": b"0"}).add(record(released)).answer.kind is AnswerKind.REFUSED

@@ -1,15 +1,20 @@
 """Structural merges on their way through the gate, and without one."""
 
+import asyncio
+
 import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES
-from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.proposals import Proposed, Terms
+from codeconvoy.schemas.tasks import ReleaseWork
 from codeconvoy.schemas.votes import Approval, HeldProposal
 from codeconvoy.schemas.workspace.holding import keeps_approval
 from tests.support.gate_world import GateWorld
+from tests.support.task_world import a_task
 
+APPROVAL = Approval(held=HeldProposal(proposal=0, snapshot=0))
 BASE = b"import a\n"
 
 
@@ -47,11 +52,41 @@ def test_another_rule_lands_in_a_passed_batch_and_loses_its_approval() -> None:
 )
 def test_an_approval_survives_if_the_change_keeps_its_lines(first, second, then) -> None:
     world = GateWorld({"m.py": BASE + b"a.f(1)\n"})
-    approval = Approval(held=HeldProposal(proposal=0, snapshot=0))
     for task, text in (("first", first), ("second", second)):
-        world.queue(task, {"m.py": BASE + text}, strategies=DEFAULT_STRATEGIES, approval=approval)
+        world.queue(task, {"m.py": BASE + text}, strategies=DEFAULT_STRATEGIES, approval=APPROVAL)
     world.drain()
     assert world.answer("second").kind is then
+
+
+def test_six_approved_changes_at_one_place_land_without_another_review() -> None:
+    world, lines = GateWorld({"m.py": BASE}), [b"a.f%d()\n" % number for number in range(6)]
+    for line in lines:
+        world.queue(line.decode(), {"m.py": BASE + line}, strategies=DEFAULT_STRATEGIES, approval=APPROVAL)
+    world.drain()
+    assert (world.holds(), world.state.green) == ({"m.py": BASE + b"".join(lines)}, 6)
+
+
+@pytest.mark.parametrize(
+    ("reworked", "then"),
+    [
+        ({"f": b"a\nb\nx\n"}, AnswerKind.LANDED),
+        ({"f": b"a\nx\n"}, AnswerKind.HELD),
+        ({"f": b"a\nb\nx\n", "g": b""}, AnswerKind.HELD),
+    ],
+)
+def test_a_rework_keeps_its_approval_only_with_the_same_lines(reworked, then) -> None:
+    world = GateWorld({"f": b"a\n"})
+
+    def hold(files, task):
+        world.propose(files, task, extends=APPROVAL.held)
+        return HeldProposal(proposal=world.answer(task).held, snapshot=world.snapshot)
+
+    approval = Approval(held=hold({"f": b"a\nx\n"}, "reviewed"))
+    world.propose({"f": b"a\nb\n"}, "other")
+    work = ReleaseWork(approval=approval, reworked=hold(reworked, "reworked"))
+    asyncio.run(world.handle(world.merger, a_task(work, terms=Terms(is_gated=True, hold=True))))
+    world.drain()
+    assert world.answer("t").kind is then
 
 
 def test_without_a_gate_it_goes_to_rework() -> None:

@@ -193,7 +193,7 @@ def test_a_person_decides_and_the_approval_survives_a_clean_merge(place: Place) 
 
 def test_a_change_that_a_person_has_rejected_goes_back_to_that_person(place: Place) -> None:
     work = task(
-        author="echo 8080 > port; if heard keep the port; then echo Port 80 needs root; fi",
+        author="echo 8080 > port; if heard keep the port; then echo ANSWER: Port 80 needs root; fi",
         first="vote true",
         second="heard second rejected: risky && heard keep the port && heard 80 needs root && vote true || "
         "vote false risky",

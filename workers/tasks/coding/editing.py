@@ -288,7 +288,7 @@ class EditRound:
         answer = Edits((), title_of(message), self.run.usage, message, reply)
         edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in made.edits]
         proposed = proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
-        said = self.run.summary if messages.last_feedback(self.task) else ""
+        said = (self.run.summary or self.run.answer) if messages.last_feedback(self.task) else ""
         result = msgspec.structs.replace(proposed.result, delivered=self.run.inbox.delivered, reply=said)
         return self.others.record(msgspec.structs.replace(proposed, result=result), reconciled)
 

@@ -15,7 +15,14 @@ from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, TaskStatus
 from codeconvoy.schemas.job.step import AnswerSubmission
 from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.waits import next_wait
-from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission, VoteCast
+from codeconvoy.schemas.job_facts import (
+    CommandSubmitted,
+    JobFact,
+    JobStatus,
+    JobSubmitted,
+    Submission,
+    VoteCast,
+)
 from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
 from codeconvoy.schemas.results import (
     Asked,
@@ -248,6 +255,9 @@ def test_a_fact_that_is_repeated_at_any_later_time_changes_nothing(
 ) -> None:
     world = world_after(job, seed, steps)
     clock = {"facts": 0, "updated_at": 0}
+    if world.state.status is not JobStatus.RUNNING:
+        # If a person's vote was the last thing to do, the job's deadline is unset, and nobody waits for it.
+        clock["deadline"] = 0
     before = msgspec.structs.replace(world.state, **clock)
     for fact in world.log:
         again, commands = fold(world.state, fact)

@@ -107,7 +107,8 @@ async def run(
             line = command if isinstance(command, str) else shlex.join(command)
             outcome = await _finish(place, session, line, log or CommandLog(), limits)
             if reports is not None and not outcome.timed_out:
-                outcome = replace(outcome, junit=await place.in_thread(reports.read))
+                found = await place.in_thread(reports.read)
+                outcome = replace(outcome, junit=found if outcome.exit_code else found.accepting_retries())
             return judge(outcome, report.read(), limits, tests=tests)
 
 

@@ -1,64 +1,110 @@
-"""Parses JUnit XML reports, and names their failed tests as their tools expect them on a command line.
+"""Parses JUnit XML reports, and names their tests as their tools expect them on a command line.
 
 The format has no standard. Only `testcase` elements count: the totals in the attributes are wrong after
 Surefire's reruns. A report is untrusted, so it is parsed as a stream, without a tree and without entities.
 """
 
 import re
-from collections.abc import Container
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 from xml.parsers import expat
 
 from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.schemas.ids import sha256
 
+_Result = Literal["passed", "failed", "skipped"]
+
 MAX_DEPTH = 100
 MAX_NAME_CHARS = 1_000
 """A longer name is cut, and ends in its hash."""
-MAX_FAILED = 100_000
+MAX_TESTS = 1_000_000
 _CONTROL = re.compile(rb"[\x01-\x08\x0b\x0c\x0e-\x1f]|&#(?:27|x1[bB]);")
 """XML forbids these characters, but reporters copy them from coloured output."""
+_COULD_NOT_RUN = re.compile(
+    "Unable to find|Required Files Missing|Fixture dependency failed|Missing Configuration|Failed to"
+)
+"""CTest counts these as failures, but writes them as `skipped`."""
+_ONE_CASE_A_TEST = ("pytest", "jest", "vitest")
+"""Tools that write no `testcase` for a retry. Two cases of one name are two tests."""
 
 
 @dataclass(frozen=True, slots=True)
-class FailedTest:
-    """A `testcase` with a `failure` or an `error`."""
+class ReportedTest:
+    """A `testcase`. Its group and name identify it across runs."""
 
     group: str
     """The class, package or file of the test."""
     name: str
     tool: str = field(default="", compare=False)
     """The tool that wrote the report; empty if it needs no special treatment."""
+    report: str = field(default="", compare=False)
+    """The path of the report."""
 
     def __str__(self) -> str:
         return self.name if self.group in ("", self.name) else f"{self.group}::{self.name}"
 
+    @property
+    def is_module(self) -> bool:
+        """Whether the case stands for a whole file or package, as it does if that can't be loaded."""
+        match self.tool:
+            case "pytest":
+                return not self.group
+            case "jest" | "vitest":
+                return self.group == self.name
+            case "gotestsum":
+                return self.name == "TestMain"
+        return self.name in ("", "initializationError")  # JUnit
+
 
 @dataclass(frozen=True, slots=True)
 class JunitReport:
-    """The tests of one run of a command."""
+    """The tests of one run of a command. Each is in one of `passed`, `failed` and `skipped`."""
 
-    tests: int = 0
-    """The number of tests that were not skipped."""
-    failed: frozenset[FailedTest] = frozenset()
+    passed: frozenset[ReportedTest] = frozenset()
+    failed: frozenset[ReportedTest] = frozenset()
+    skipped: frozenset[ReportedTest] = frozenset()
+    retried: frozenset[ReportedTest] = frozenset()
+    """The failed tests whose last attempt has passed."""
     problem: str = ""
     """Why there is no usable report; empty if there is one."""
 
+    @property
+    def tests(self) -> int:
+        """The number of tests that were not skipped."""
+        return len(self.passed) + len(self.failed)
 
-def parse_report(content: bytes) -> JunitReport:
-    """Parse one file. A test that has passed in a rerun has not failed.
+    def accepting_retries(self) -> "JunitReport":
+        """Return the report of a tool that has exited with 0: for it, the last attempt counts."""
+        return JunitReport(
+            self.passed | self.retried, self.failed - self.retried, self.skipped, problem=self.problem
+        )
+
+
+def combine(reports: Sequence[JunitReport]) -> JunitReport:
+    """Add up the files of one run. If a test is in several, a failure counts first, and a skip last."""
+    failed = frozenset(test for one in reports for test in one.failed)
+    passed = frozenset(test for one in reports for test in one.passed) - failed
+    skipped = frozenset(test for one in reports for test in one.skipped) - failed - passed
+    return JunitReport(
+        passed, failed, skipped, failed - {t for one in reports for t in one.failed - one.retried}
+    )
+
+
+def parse_report(content: bytes, path: str = "") -> JunitReport:
+    """Parse one file.
 
     Raises:
         InvalidReport: with the reason.
     """
-    cases, parser = _Cases(), expat.ParserCreate()
+    cases, parser = _Cases(path), expat.ParserCreate()
     parser.StartElementHandler, parser.EndElementHandler = cases.start, cases.end
     parser.StartDoctypeDeclHandler = _refuse_doctype
     try:
         parser.Parse(_CONTROL.sub(b" ", content).lstrip(), True)
     except (expat.ExpatError, LookupError, ValueError) as error:  # the last two: an unknown encoding
         raise InvalidReport(f"it is not well-formed XML: {error!s:.200}") from error
-    return JunitReport(cases.tests, frozenset(cases.failed))
+    return cases.report()
 
 
 def _refuse_doctype(*declaration: object) -> None:
@@ -69,12 +115,13 @@ def _refuse_doctype(*declaration: object) -> None:
 class _Cases:
     """Collects the test cases from the parser's events."""
 
-    tests: int = 0
-    failed: set[FailedTest] = field(default_factory=set)
+    path: str
+    _ended: list[tuple[ReportedTest, _Result]] = field(default_factory=list)
     _open: list[str] = field(default_factory=list)
     _suite: str = ""
     _tool: str = ""
-    _case: FailedTest = FailedTest("", "")
+    _case: ReportedTest = ReportedTest("", "")
+    _result: _Result = "passed"
 
     def start(self, tag: str, attributes: dict[str, str]) -> None:
         if not self._open and tag not in ("testsuites", "testsuite"):
@@ -85,25 +132,36 @@ class _Cases:
         if tag == "testsuite":
             self._suite = _shorten(attributes.get("name", ""))
         elif tag == "testcase":
-            self.tests += 1
             self._case = self._identify(attributes)
-        elif tag == "skipped" and self._open[-1] == "testcase":
-            self.tests -= 1
+            self._result = "skipped" if attributes.get("status") in ("disabled", "notrun") else "passed"
+        elif tag == "skipped" and self._open[-1] == "testcase" and self._result != "failed":
+            is_failure = self._result == "skipped" and _COULD_NOT_RUN.match(attributes.get("message", ""))
+            self._result = "failed" if is_failure else "skipped"
         elif tag in ("failure", "error") and self._open[-1] == "testcase":
-            self.failed.add(self._case)
-            if len(self.failed) > MAX_FAILED:
-                raise InvalidReport(f"it has more than {MAX_FAILED:,} failed tests")
+            self._result = "failed"
         self._open.append(tag)
 
     def end(self, tag: str) -> None:
         self._open.pop()
+        if tag == "testcase":
+            self._ended.append((self._case, self._result))
+            if len(self._ended) > MAX_TESTS:
+                raise InvalidReport(f"it has more than {MAX_TESTS:,} tests")
 
-    def _identify(self, attributes: dict[str, str]) -> FailedTest:
+    def report(self) -> JunitReport:
+        last = dict(self._ended)
+        failed = frozenset(test for test, result in self._ended if result == "failed")
+        passed = frozenset(test for test, result in self._ended if result == "passed") - failed
+        retried = (test for test in failed if last[test] == "passed" and test.tool not in _ONE_CASE_A_TEST)
+        return JunitReport(passed, failed, frozenset(last) - failed - passed, frozenset(retried))
+
+    def _identify(self, attributes: dict[str, str]) -> ReportedTest:
         name, group, file = (_shorten(attributes.get(key, "")) for key in ("name", "classname", "file"))
         if self._tool == "jest":  # its classname repeats the name
-            return FailedTest(file, name, self._tool)
-        # A Go package that does not build is a `TestMain` without a classname.
-        return FailedTest(group if group or self._tool == "pytest" else self._suite, name, self._tool)
+            group = file
+        elif not group and self._tool != "pytest":  # a Go package that does not build has no classname
+            group = self._suite
+        return ReportedTest(group, name, self._tool, self.path)
 
 
 def _tool_of(tag: str, attributes: dict[str, str]) -> str:
@@ -121,7 +179,7 @@ def _shorten(name: str) -> str:
     return name if len(name) <= MAX_NAME_CHARS else f"{name[:MAX_NAME_CHARS]}…{sha256(name.encode())[:12]}"
 
 
-def argument_for(test: FailedTest, files: Container[str]) -> str:
+def argument_for(test: ReportedTest, files: Container[str]) -> str:
     """Return the argument that makes a tool run a test again; empty if there is no safe one.
 
     `files` are the paths of the tree on which the test failed, from the folder in which the tool starts.
@@ -131,7 +189,7 @@ def argument_for(test: FailedTest, files: Container[str]) -> str:
     return "" if len(argument) > MAX_NAME_CHARS or argument.startswith(("-", "@")) else argument
 
 
-def _argument(test: FailedTest, files: Container[str]) -> str:
+def _argument(test: ReportedTest, files: Container[str]) -> str:
     match test.tool:
         case "pytest":
             return _node_id(test, files)
@@ -142,7 +200,7 @@ def _argument(test: FailedTest, files: Container[str]) -> str:
     return test.name
 
 
-def _node_id(test: FailedTest, files: Container[str]) -> str:
+def _node_id(test: ReportedTest, files: Container[str]) -> str:
     """Undo pytest's mangling, which joins folders, module and classes by dots. Empty: no such module."""
     # A module that can't be imported has only a name.
     parts = [*test.group.split("."), test.name] if test.group else test.name.split(".")

@@ -10,7 +10,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.schemas.globs import is_literal, matches
 from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.sandbox.junit import FailedTest, JunitReport, parse_report
+from codeconvoy.workers.sandbox.junit import JunitReport, combine, parse_report
 
 MAX_BYTES = 256 * 1024**2
 """The size of all reports of one run."""
@@ -35,7 +35,7 @@ class JunitFiles:
         paths = sorted(path for path, _ in set(self._find()) - self._old)
         if not paths:
             return JunitReport(problem=f"it wrote no report {self._glob!r}")
-        tests, failed, room = 0, set[FailedTest](), MAX_BYTES
+        reports, room = list[JunitReport](), MAX_BYTES
         with Directory(self._checkout) as checkout:
             for path in paths:
                 content = checkout.read(path, MAX_FILE_BYTES + 1) or b""
@@ -44,12 +44,10 @@ class JunitFiles:
                     limits = f"{MAX_FILE_BYTES >> 20} MiB a file, or {MAX_BYTES >> 20} MiB in all"
                     return JunitReport(problem=f"its reports exceed {limits}, at {path!a}")
                 try:
-                    report = parse_report(content)
+                    reports.append(parse_report(content, path))
                 except InvalidReport as error:
                     return JunitReport(problem=f"its report {path!a} can't be read: {error}")
-                tests += report.tests
-                failed |= report.failed
-        return JunitReport(tests, frozenset(failed))
+        return combine(reports)
 
     def _find(self) -> Iterator[tuple[str, int]]:
         """Yield each matching regular file, with the time of its last write."""

@@ -97,7 +97,7 @@ class SandboxChecker(Checker):
         if ended.sandbox == "none":
             raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
         run = CheckRun(_outcome(command, ended, output), output, exit_code=ended.exit_code)
-        if ended.junit is None or not (ended.junit.tests or ended.junit.failed):
+        if ended.junit is None or not ended.junit.tests:
             return run
         files = _paths_from_every_folder(tree) if ended.junit.failed else set()
         arguments = {str(test): argument_for(test, files) for test in ended.junit.failed}

@@ -65,6 +65,48 @@ def test_the_failed_tests_of_real_tools(tool, failed, arguments):
 
 
 @pytest.mark.parametrize(
+    ("tool", "passed", "skipped", "modules"),
+    [
+        ("pytest", ["test_passes", "test_text[a.b]"], ["test_skipped"], ["tests.test_broken"]),
+        ("jest", ["cart passes"], ["cart skipped"], ["broken.test.js"]),
+        ("vitest", ["cart > passes"], ["cart > skipped"], ["broken.test.js"]),
+        ("gotestsum", ["TestPasses"], ["TestSkipped"], ["TestMain"]),
+        ("ctest", ["passes"], ["disabled", "skipped"], []),
+    ],
+)
+def test_the_other_tests_of_real_tools(tool, passed, skipped, modules):
+    report = parse_report((REPORTS / f"{tool}.xml").read_bytes())
+    assert sorted(test.name for test in report.passed) == passed
+    assert sorted(test.name for test in report.skipped) == skipped
+    assert [test.name for test in report.failed if test.is_module] == modules
+
+
+def test_what_ctest_could_not_run_has_failed():
+    report = parse_report((REPORTS / "ctest.xml").read_bytes())
+    assert sorted(map(str, report.failed)) == ["fails", "lacks_file", "lacks_fixture", "not_built"]
+
+
+@pytest.mark.parametrize(
+    ("suite", "attempts", "status", "has_failed"),
+    [
+        ("shop", "fail pass", 0, False),
+        ("shop", "fail pass", 1, True),
+        ("shop", "pass fail", 0, True),
+        ("vitest tests", "fail pass", 0, True),  # two tests of one name
+    ],
+)
+def test_a_retry_counts_if_the_tool_accepts_it(tmp_path, suite, attempts, status, has_failed):
+    cases = (f'<testcase name="a">{"<failure/>" * (one == "fail")}</testcase>' for one in attempts.split())
+    report = f'<testsuite name="{suite}">{"".join(cases)}</testsuite>'
+    repo = repository(tmp_path / "repo", {"made": report.encode()})
+    settings = load_settings(cache=tmp_path / "cache")
+    commands, tree = local_commands(settings, "", CommandLog()), local_tree(settings, str(repo), "HEAD")
+    line = f"cp made r.xml; exit {status}"
+    outcome = asyncio.run(commands.run(line, tree, 60, prepare="", tests=False, report="r.xml"))
+    assert (outcome.exit_code, len(outcome.junit.failed)) == (has_failed, has_failed)
+
+
+@pytest.mark.parametrize(
     ("content", "reason"),
     [
         (b"", "well-formed"),

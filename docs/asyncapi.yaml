@@ -534,6 +534,11 @@ components:
           description: The job was started at a terminal. Filled in by `convoy`.
           type: boolean
           default: false
+        confirms_unchecked:
+          description: End the job if the preflight finds that nothing would be checked. `convoy run` sets it, and
+            asks.
+          type: boolean
+          default: false
       required: []
       additionalProperties: false
     IssueLink:
@@ -631,6 +636,7 @@ components:
             default: first_writer_wins
             wait_for_answers: null
             at_terminal: false
+            confirms_unchecked: false
         prepare:
           description: A shell command that installs what the project depends on. It runs with the internet and
             without keys, once for each content of the lock files. Coding agents, tests and the check find its results

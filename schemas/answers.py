@@ -62,3 +62,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """If the gate has sent the proposal back: the end of the failed check's output, never empty."""
     held: int = -1
     """The offset of the held proposal on `proposals`; -1 in other answers."""
+    check_cause: str = ""
+    """The tests that fail in `check_output`, or its first error; empty in old records."""

@@ -68,6 +68,8 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The offset of the queued record on `proposals`."""
     output: str
     """The end of the check's output."""
+    cause: str = ""
+    """The tests that fail, or the first error."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):

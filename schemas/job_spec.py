@@ -137,6 +137,8 @@ class HumanSpec(_Spec, frozen=True, kw_only=True):
     """Whether the job waits for answers to its agents' questions. Default: only with `at_terminal`."""
     at_terminal: bool = False
     """The job was started at a terminal. Filled in by `convoy`."""
+    confirms_unchecked: bool = False
+    """End the job if the preflight finds that nothing would be checked. `convoy run` sets it, and asks."""
 
     @property
     def waits(self) -> bool:

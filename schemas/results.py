@@ -78,11 +78,15 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     exit_code: int
     detail: str = ""
     reason: str = ""
-    """The problem that a preflight has found."""
+    """The problem that a preflight has found, or the cause of a failed final check."""
     remedy: str = ""
     """What to do if `prepare` or the check has failed in a preflight."""
     snapshot: int = UNKNOWN_SNAPSHOT
     """The change whose files were checked; -1: it was not recorded."""
+    is_red: bool = False
+    """A preflight's check has run to its end, and has failed."""
+    checks_nothing: bool = False
+    """A preflight's check has failed without naming failed tests, so it can't show what a change breaks."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

@@ -171,7 +171,10 @@ def _try_commands(
         stderr().print("Note: the check wrote no test report. Trying it without one")
         return _try_commands(settings, tree, directory, fallback, fallback)
     if not result.executed:
-        remedy = f"{result.remedy}. Other commands can be given with --prepare and --check"
+        remedy = (
+            f"{result.remedy}. Other commands can be given with --prepare and --check; "
+            "--no-preflight writes the file without trying them"
+        )
         raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
     stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))
     if result.remedy:

@@ -72,6 +72,7 @@ from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.project.terminal import is_interactive
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
@@ -92,6 +93,8 @@ ID_LENGTH = 36
 
 JobFile = Annotated[Path, typer.Argument(metavar="JOB.yaml", help="The job file.", show_default=False)]
 given_job = not_empty("job", "Give its id, or its first characters: `convoy jobs` lists them")
+_START_UNCHECKED = "Start the agents anyway, and land their changes unchecked until the check passes?"
+
 JobId = Annotated[
     str | None,
     typer.Argument(help="The job's id, or its first characters. Default: the latest.", callback=given_job),
@@ -181,7 +184,8 @@ def run(
         pull_request=PullRequestOptions(pr, pr_base, pr_remote, pr_fork, allow_ci_changes, allow_uncommitted),
     )
     spec = spec_of_arguments(what or (), options, load_settings().cache)
-    run_spec(spec, output)
+    asks = output is Output.TEXT and is_interactive() and not spec.retry.job
+    run_spec(replace(spec, human=replace(spec.human, confirms_unchecked=asks)), output)
 
 
 def run_spec(spec: JobSpec, output: Output) -> JobState:
@@ -195,7 +199,16 @@ def run_spec(spec: JobSpec, output: Output) -> JobState:
             _show_submitted(stderr(), looked, job_id, await workspace_of(fleet, looked, job_id))
         return job_id
 
-    return _run_to_end(looked.spec, begin, output)
+    ended = _run_to_end(looked.spec, begin, output)
+    if (
+        needs_confirmation(ended)
+        and not ended.is_cancel_requested
+        and typer.confirm(_START_UNCHECKED, err=True)
+    ):
+        human = replace(spec.human, confirms_unchecked=False)
+        return run_spec(replace(spec, human=human, preflight=False), output)
+    _exit_with(ended)
+    return ended
 
 
 def resume(job_id: str, spec: JobSpec, output: Output) -> None:
@@ -204,7 +217,7 @@ def resume(job_id: str, spec: JobSpec, output: Output) -> None:
     async def begin(fleet: Fleet) -> str:
         return job_id
 
-    _run_to_end(spec, begin, output)
+    _exit_with(_run_to_end(spec, begin, output))
 
 
 def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output) -> JobState:
@@ -217,9 +230,7 @@ def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output:
         running_fleet(load_settings(), roles_asked(spec), spec.parallel) as then,
         board_of_run() as show_link,
     ):
-        ended = with_fleet(work, prepares=True)
-    _exit_with(ended)
-    return ended
+        return with_fleet(work, prepares=True)
 
 
 def submit_job(
@@ -493,7 +504,8 @@ async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
             def show(before: Look | None, look: Look) -> None:
                 start = look.job.imported.start if look.job.imported else ""
                 for line in job_view.changes(before.job if before else None, look.job):
-                    if line == plain(start) or "\n" in line:  # these stay on the screen, above the view
+                    # These stay on the screen, above the view.
+                    if line == plain(start) or "\n" in line or line.startswith("Warning: "):
                         console.print(line, soft_wrap=True)
                     else:
                         lines.append(line)

@@ -267,6 +267,8 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
             on_preflight(step, result)
         case Checked(executed=False, detail=detail):
             step.ends(JobStatus.FAILED, f"the check was not run: {detail}")
+        case Checked(passed=False, exit_code=exit_code, reason=cause) if cause:
+            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}: {cause}")
         case Checked(passed=False, exit_code=exit_code, detail=detail):
             # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
             excerpt = last_lines(detail, 500) if step.job.has_preflight else detail[-500:]

@@ -62,7 +62,7 @@ def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState
 
 def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpec:
     """Return a job with the same settings that does only these tasks."""
-    human = replace(spec.human, at_terminal=False)
+    human = replace(spec.human, at_terminal=False, confirms_unchecked=False)
     return replace(
         spec,
         files=(),

@@ -85,7 +85,8 @@ def _ask_gate(step: Step, queued: Queued) -> None:
 def check_feedback(answer: Answer, *, is_final: bool) -> str:
     """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
     output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
-    return f"the check fails once this change is combined with all that has landed:\n{output}"
+    cause = f" {answer.check_cause}" if answer.check_cause else ""
+    return f"the check fails once this change is combined with all that has landed:{cause}\n{output}"
 
 
 def conflict_advice(state: TaskState, answer: Answer) -> str:

@@ -30,5 +30,11 @@ def preflight_of(job: JobState) -> Checked | None:
     return state.result if state is not None and isinstance(state.result, Checked) else None
 
 
+def needs_confirmation(job: JobState) -> bool:
+    """Return whether a job ends after its preflight, so that its user can decide to go on unchecked."""
+    found, asks = preflight_of(job), job.spec is not None and job.spec.human.confirms_unchecked
+    return asks and found is not None and found.checks_nothing
+
+
 def _task_id(job: JobState) -> str:
     return ids.task_id(job.job_id, "preflight", RUNNER_ROLE, "")

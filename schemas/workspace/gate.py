@@ -52,6 +52,15 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
     return _on_pass(gate, head) if stamp.is_green else gate
 
 
+def after_check(gate: GateState, head: int, output: str = "", *, has_passed: bool) -> GateState:
+    """Return the gate after a snapshot was found green or red."""
+    if has_passed:
+        return _on_pass(gate, head)
+    if head < max(gate.green or 0, gate.red or 0):
+        return gate
+    return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS))
+
+
 def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Workspace:
     """Return the workspace after a record about its gate."""
     base, gate = workspace.base, workspace.gate
@@ -67,12 +76,8 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
 
 def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, timestamp: int) -> GateState:
     match record:
-        case HeadChecked(head=head, passed=True):
-            return _on_pass(gate, head)
-        case HeadChecked(head=head, output=output):
-            if head < max(gate.green or 0, gate.red or 0):
-                return gate
-            return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS))
+        case HeadChecked(head=head, passed=passed, output=output):
+            return after_check(gate, head, output, has_passed=passed)
         case CheckBegun(run_id=run_id, head=head, tasks=tasks, step=step):
             # A worker that has died leaves its runs behind.
             others = (run for run in gate.running if run.step == step and run.run_id != run_id)

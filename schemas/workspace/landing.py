@@ -434,7 +434,8 @@ def _on_check_failed(
     output = last_lines(failed.output, MAX_CHECK_OUTPUT_CHARS) or "no output"
     answer = _answer(workspace, AnswerKind.SENT_BACK, f"the check fails with it on snapshot {failed.head}")
     merged = msgspec.structs.replace(known, conflict=None)
-    return _settle(workspace, record, merged, msgspec.structs.replace(answer, check_output=output))
+    answer = msgspec.structs.replace(answer, check_output=output, check_cause=failed.cause[:MAX_REASON_CHARS])
+    return _settle(workspace, record, merged, answer)
 
 
 def _merge_again(

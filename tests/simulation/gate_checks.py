@@ -1,12 +1,13 @@
 """The invariants of the gate, checked after every record of a simulated fleet."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
+from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import Basis, CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.state import Workspace
 from tests.simulation.checks import problems
-from tests.simulation.gated_fleet import GatedFleet, failing_tests
+from tests.simulation.gated_fleet import OUTAGE, GatedFleet, failing_tests
 from tests.simulation.line import Line
 from tests.simulation.plans import WORKSPACE
 from tests.simulation.refold import records_of
@@ -29,13 +30,27 @@ def _replay(fleet: GatedFleet) -> Iterator[str]:
             originals[raw.offset] = payload
             if verdict.changed and record.job_id:
                 yield from _landing(fleet, line, payload)
-        elif isinstance(payload, CheckFailed) and not verdict.is_repeat and not fleet.flakiness:
+        elif isinstance(payload, CheckFailed) and not verdict.is_repeat:
             head = [line.contents[entry.blob] for entry in line.trees[-1].values()]
             own = [edit.content or b"" for edit in originals[payload.proposal].edits]
-            if failing_tests(head + own) == failing_tests(head):
+            if failing_tests(head + own) == failing_tests(head) and not fleet.flakiness:
                 yield f"task {record.task_id} was blamed, and breaks nothing"
+            if not _has_evidence(fleet, payload, line.trees[-1]):
+                yield f"task {record.task_id} was blamed without evidence"
     if line.workspace.gate.queue:
         yield f"still queued: {line.workspace.gate.queue}"
+
+
+def _has_evidence(fleet: GatedFleet, blame: CheckFailed, head: Mapping[str, Entry]) -> bool:
+    """Whether a proposal has failed before and after a whole run of the head that lacks its last failure."""
+    failures = [run for run in fleet.runs if blame.proposal in run.proposals and run.failed]
+    return any(
+        last.failed - between.failed and any(first.ended <= between.begun for first in failures)
+        for last in failures
+        if (last.head, last.proposals) == (blame.head, (blame.proposal,))
+        for between in fleet.runs
+        if between.tree == head and between.is_whole and between.ended <= last.begun
+    )
 
 
 def _green(fleet: GatedFleet, line: Line, before: Workspace) -> Iterator[str]:
@@ -59,5 +74,6 @@ def _landing(fleet: GatedFleet, line: Line, proposed: Proposed) -> Iterator[str]
         yield f"change {line.workspace.changes} has bypassed the gate"
     elif stamp.basis is not Basis.PASSED and not fleet.flakiness:
         head = line.trees[stamp.head].values()
-        if not failing_tests(line.contents[entry.blob] for entry in head):
+        is_down = any(OUTAGE in run.failed and run.tree == line.trees[stamp.head] for run in fleet.runs)
+        if not is_down and not failing_tests(line.contents[entry.blob] for entry in head):
             yield f"change {line.workspace.changes} has landed as {stamp.basis} on a green head"

@@ -1,6 +1,7 @@
-"""A simulated fleet whose jobs go through the real gate. Agents err, people push, and the check is flaky.
+"""A simulated fleet whose jobs go through the real gate. Agents err, and people push.
 
-Each line of a file is a test. `broken N` fails, and so do `left N` and `right N` if a tree has both.
+The check may be flaky, and an outage may fail all of its runs for a while. Each line of a file is a test.
+`broken N` fails, and so do `left N` and `right N` if a tree has both.
 """
 
 import asyncio
@@ -35,6 +36,9 @@ from tests.simulation.loop import SimulationLoop
 from tests.simulation.plans import NEW_FILES, WORKSPACE, Plan, plan_of
 from tests.simulation.process import SimProcess
 from tests.simulation.world import CODEC, Engines
+from tests.support.gate_world import report_of
+
+OUTAGE = "outage"
 
 
 def gated_plan_of(seed: int, *, stormy: bool = False) -> Plan:
@@ -66,6 +70,20 @@ def failing_tests(contents: Iterable[bytes]) -> frozenset[str]:
     return frozenset(clashing | {line for line in lines if line.startswith("broken")})
 
 
+@dataclass(frozen=True, slots=True)
+class SeenRun:
+    """A run of the check that has ended, as an observer outside the gate sees it."""
+
+    head: int
+    proposals: tuple[int, ...]
+    """The offsets of those that were stacked on the head."""
+    tree: Mapping[str, Entry]
+    begun: float
+    ended: float
+    failed: frozenset[str]
+    is_whole: bool
+
+
 class GatedFleet(SimFleet):
     """The fleet, and all that its checks have seen."""
 
@@ -75,6 +93,11 @@ class GatedFleet(SimFleet):
         self.flakiness = self.random.choice((0.0, 0.0, 0.2))
         self.passed: list[Mapping[str, Entry]] = []
         """The trees on which the whole check has passed."""
+        self.runs: list[SeenRun] = []
+        random = Random(f"outage {plan.seed}")
+        begins, seconds = random.random() * 40, random.choice((0, 0, 5, 30))
+        self.outage = (loop.time() + begins, loop.time() + begins + seconds)
+        """Runs that end between these times fail."""
 
     async def work(self) -> None:
         """See `World`."""
@@ -169,11 +192,20 @@ class StubChecker:
             **stack.blobs,
             **{one.entry.blob: one.content or b"" for one in landed if one.entry},
         }
+        clock = asyncio.get_running_loop().time
+        begun = clock()
         await asyncio.sleep(random.random() * 3)
         failed = failing_tests(blobs[entry.blob] for entry in tree.values())
+        failed |= {OUTAGE} if fleet.outage[0] <= clock() < fleet.outage[1] else set()
         failed |= {"flaky"} if random.random() < fleet.flakiness else set()
         failed &= frozenset(request.tests or failed)
         if not failed and not request.tests:
             fleet.passed.append(tree)
         outcome, settings = CheckOutcome.FAILED if failed else CheckOutcome.PASSED, stack.head.base.gate
-        return CheckRun(outcome, str(sorted(failed)), failed if settings and settings.check_report else None)
+        proposals = tuple(item.entry.proposal for item in stack.items[: request.prefix])
+        fleet.runs.append(
+            SeenRun(stack.head.changes, proposals, tree, begun, clock(), failed, is_whole=not request.tests)
+        )
+        lines = {line for entry in tree.values() for line in blobs[entry.blob].decode().splitlines()}
+        report = report_of(failed, (lines | {OUTAGE, "flaky"}) - failed)
+        return CheckRun(outcome, str(sorted(failed)), report if settings and settings.check_report else None)

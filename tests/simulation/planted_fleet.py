@@ -26,6 +26,7 @@ from codeconvoy.workers.detector.answers import fact_of
 from codeconvoy.workers.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.projection.contents import Blobs, Contents
 from codeconvoy.workers.projection.task_records import TaskRecords
+from codeconvoy.workers.tasks.gate.search import BlameFirst, Evidence, RunChecks
 from tests.simulation.world import NEVER
 
 _fold, _settle = landing.fold, landing._settle
@@ -62,6 +63,12 @@ def forget_answer(
 ) -> tuple[Workspace, Verdict]:
     """Does not remember that a round was answered."""
     return workspace, _settle(workspace, record, known, answer)[1]
+
+
+def blame_for_two_failures(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | BlameFirst:
+    """Relies on a pass of the head, however old it is."""
+    alone = evidence.whole_runs(1)
+    return BlameFirst(alone[-1]) if len(alone) >= 2 else RunChecks((1,))
 
 
 async def read_nothing(contents: Contents, workspace: str, offset: int) -> Blobs:
@@ -132,7 +139,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         {"codeconvoy.schemas.gate_records.Stamp.is_green": True}, ["_gate"], world="gate"
     ),
     "blame without checking the head": FleetBug(
-        {"codeconvoy.workers.tasks.gate.search.judge_head": lambda evidence: True}, ["_gate"], world="gate"
+        {"codeconvoy.workers.tasks.gate.search._prove": blame_for_two_failures}, ["_gate"], world="gate"
     ),
     "approval survives any merge": FleetBug(
         {f"{_RULES}.must_hold": lambda workspace, proposed: proposed.terms.hold and bool(proposed.edits)},

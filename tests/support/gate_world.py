@@ -1,7 +1,7 @@
 """A workspace in memory with a real gate, whose check is a function of the files."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from codeconvoy.schemas.gate_records import CheckOutcome, GateSettings, HeadChecked
@@ -10,6 +10,7 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.schemas.workspace.state import GateState
+from codeconvoy.workers.sandbox.junit import JunitReport, ReportedTest
 from codeconvoy.workers.tasks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.gate.gate import Gate
@@ -72,7 +73,13 @@ class GateWorld(TaskWorld):
             return other
         failed = _failures(files) & frozenset(request.tests or files)
         outcome = CheckOutcome.FAILED if failed else CheckOutcome.PASSED
-        return CheckRun(outcome, f"FAILED {sorted(failed)}", failed if self._has_report else None)
+        report = report_of(failed, set(files).intersection(request.tests or files) - failed)
+        return CheckRun(outcome, f"FAILED {sorted(failed)}", report if self._has_report else None)
+
+
+def report_of(failed: Iterable[str], passed: Iterable[str] = ()) -> JunitReport:
+    """Return a report with tests of these names."""
+    return JunitReport(*(frozenset(ReportedTest(name, name) for name in names) for names in (passed, failed)))
 
 
 def _failures(files: Mapping[str, bytes]) -> frozenset[str]:

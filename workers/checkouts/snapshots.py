@@ -78,6 +78,8 @@ class SnapshotTree:
     """The conversions of the tree that this one was made from. They are reused if the rules are the same."""
     missing: Mapping[str, str]
     """Submodules and LFS files whose content is unavailable, with the reason and the remedy."""
+    edited: frozenset[str] = frozenset()
+    """The paths in which the tree differs from the snapshot."""
 
     @property
     def shared(self) -> tuple[str, ...]:
@@ -163,7 +165,7 @@ class SnapshotTree:
 
     def changed(self, changes: Changes) -> "SnapshotTree":
         """Return the snapshot with other entries, whose blobs must be among its contents."""
-        return replace(self, files=self.files.changed(changes))
+        return replace(self, files=self.files.changed(changes), edited=self.edited.union(changes))
 
     def with_file(self, path: str, content: bytes) -> "SnapshotTree":
         """The same files and one more, or one with another content."""

@@ -3,6 +3,8 @@
 Each rule returns the reason against continuing, in words for the user, or an empty string.
 """
 
+from collections.abc import Iterable
+
 import pygit2
 
 from codeconvoy.schemas.excerpts import first_names
@@ -32,6 +34,22 @@ def why_over(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | N
         named = first_names([*map(ascii, paths)], _PATHS_SHOWN)
         return f"{base.ref} conflicts with {base.branch} in {named}"
     return ""
+
+
+def why_discarded(repo: pygit2.Repository, lineage: Lineage, red_tip: str | None, kept: Iterable[str]) -> str:
+    """Why the changes that failed the check must not come back. A workspace can't go on without them.
+
+    Args:
+        repo: the workspace's repository.
+        lineage: its changes.
+        red_tip: the commit of the branch on which they were last published; None: there is no such branch.
+        kept: the commits of the ref and of the result branch, into which the user may have merged them.
+    """
+    published = lineage.published
+    if published is None or not published.red_branch or red_tip is not None:
+        return ""
+    is_merged_back = any(lineage.newest_in(repo, commit)[1] > published.change for commit in kept)
+    return "" if is_merged_back else f"{published.red_branch} was deleted"
 
 
 def why_unfit(base: Base, asked: Base) -> str:

@@ -1,6 +1,7 @@
 """Keeps the output of `prepare` and of checks, as a terminal would have shown it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.sandbox.session import Session
@@ -32,6 +33,16 @@ class CommandLog:
         self.note("[stopped at its time limit]" if session.timed_out else f"[exit status {status}]")
         return status, last_lines(bytes(tail), keep)
 
+    @contextmanager
+    def section(self, heading: Callable[[], str]) -> Iterator["CommandLog"]:
+        """Yield a log that is added to this one at the end, below a heading that is known only then."""
+        part = CommandLog(self._echo, 2 * self._half)
+        try:
+            yield part
+        finally:
+            gap = "" if not self._written else "\n" if self._is_at_line_start else "\n\n"
+            self._keep(f"{gap}=== {heading()} ===\n".encode(errors="replace") + part.content())
+
     def note(self, line: str) -> None:
         """Add a line of codeconvoy's own."""
         self.write((b"" if self._is_at_line_start else b"\n") + f"{line}\n".encode(errors="replace"))
@@ -42,6 +53,9 @@ class CommandLog:
             return
         if self._echo is not None:
             self._echo(chunk)
+        self._keep(chunk)
+
+    def _keep(self, chunk: bytes) -> None:
         room = self._half - len(self._head)
         self._head += chunk[:room]
         self._tail += chunk[room:]

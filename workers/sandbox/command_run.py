@@ -24,6 +24,7 @@ from codeconvoy.workers.sandbox.session import Session
 
 MAX_REPORT_BYTES = 1024**2
 """Of all reports of tests: some 50,000 runs."""
+MAX_EXCERPT_BYTES = 256 * 1024
 _REPORT = "report"
 
 
@@ -44,6 +45,8 @@ class CommandOutcome:
     """As unittest and pytest have reported; 0 also if none of them ran."""
     junit: JunitReport | None = None
     """What the command's JUnit reports hold; None if none were expected, or it has timed out."""
+    excerpt: str = ""
+    """The start and the end of a failed command's output, in which its cause is searched."""
     is_overruled: bool = False
     """The command has exited with 0, and fails only because of its reports."""
 
@@ -122,11 +125,15 @@ async def _finish(
     place: Sandbox, session: Session, command: str, log: CommandLog, limits: Limits
 ) -> CommandOutcome:
     """Wait for a started command, and keep the end of its output."""
-    status, tail = await log.record(command, session, limits.output_bytes)
+    own = CommandLog(log.write, MAX_EXCERPT_BYTES)
+    status, tail = await own.record(command, session, limits.output_bytes)
+    # Without the lines of the log itself: the command at the start, and its status at the end.
+    lines = own.content().decode(errors="replace").split("\n")[command.count("\n") + 1 : -2] if status else ()
     return CommandOutcome(
         exit_code=status,
         timed_out=session.timed_out,
         output_tail=tail,
+        excerpt="\n".join(lines),
         sandbox="bubblewrap" if place.is_walled else "unsandboxed",
         unset_limits=session.unset_limits,
     )

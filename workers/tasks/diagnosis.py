@@ -2,7 +2,7 @@
 
 A check that can't start ends its job, while a failing one may be what the job is meant to fix. So only
 messages of shells and build tools count as "can't start". Messages that a failing test may print as well
-only select a remedy.
+only select a remedy. `missing_environment` recognises tests that fail for want of a server and the like.
 """
 
 import re
@@ -10,6 +10,7 @@ from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
+from codeconvoy.workers.sandbox.causes import find_cause
 
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127
 
@@ -91,8 +92,7 @@ def diagnose_check(
     if found := _search(_CANNOT_START, command, output) or _search(not_installed, packages, output):
         return Diagnosis(*found, has_started=False)
     remedy = {_NOT_EXECUTABLE: _EXECUTABLE, _NOT_FOUND: _PROGRAM}.get(exit_code)
-    last_line = output.rpartition("\n")[2].strip()[:MAX_CAUSE_CHARS] or "no output"
-    found = _search(_HINTS, command, output) or (last_line, remedy or _UNKNOWN)
+    found = _search(_HINTS, command, output) or (find_cause(output), remedy or _UNKNOWN)
     return Diagnosis(*found, has_started=remedy is None)
 
 

@@ -34,7 +34,7 @@ from codeconvoy.workers.sandbox.scratch import remove_left_over
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, run_preflight
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, cause_of, output_of
 from codeconvoy.workers.tasks.task_handler import Executor
 
 _ERROR = re.compile(r"[\w.]*(?:Error|Exception)\b")
@@ -167,6 +167,7 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         executed=outcome.sandbox != "none",
         exit_code=outcome.exit_code,
         detail=output_of(outcome),
+        reason=cause_of(outcome) if outcome.exit_code else "",
         snapshot=tree.number,
     )
 

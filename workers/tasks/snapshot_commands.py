@@ -8,12 +8,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.sandbox.causes import find_cause, shorten, with_cause
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome, not_executed, run
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
@@ -21,6 +22,7 @@ from codeconvoy.workers.sandbox.sandbox import Stdio
 
 OUTPUT_CHARS = 8_000
 """Of the end of what a command writes."""
+_PATHS_SHOWN = 3
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
 
@@ -65,6 +67,29 @@ class SnapshotCommands:
         Raises:
             AgentError: `prepare` has failed.
         """
+        ending = "was interrupted"
+        with self.log.section(lambda: f"{_describe_files(tree)}: {ending}") as log:
+            try:
+                outcome = await replace(self, log=log)._run(
+                    command, tree, seconds, prepare, tests, stdio, report, arguments
+                )
+            except AgentError:
+                ending = "prepare failed"
+                raise
+            ending = _describe_ending(outcome)
+            return outcome
+
+    async def _run(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        seconds: float,
+        prepare: str,
+        tests: bool,
+        stdio: Stdio | None,
+        report: str,
+        arguments: Sequence[str],
+    ) -> CommandOutcome:
         try:
             prepared = await self.prepare(prepare, tree) if prepare else None
         except Unavailable as why:
@@ -83,6 +108,20 @@ class SnapshotCommands:
             stdio=stdio,
             junit=posixpath.normpath(posixpath.join(self.directory, report)) if report else "",
         )
+
+
+def _describe_files(tree: SnapshotTree) -> str:
+    snapshot = f"snapshot {tree.number}" if tree.number else "the base commit"
+    paths = first_names([shorten(path) for path in sorted(tree.edited)], _PATHS_SHOWN)
+    return f"{snapshot} with edits of {paths}" if paths else f"{snapshot} without edits"
+
+
+def _describe_ending(outcome: CommandOutcome) -> str:
+    if outcome.sandbox == "none":
+        return "could not run"
+    if outcome.timed_out:
+        return "timed out"
+    return f"failed with exit status {outcome.exit_code}" if outcome.exit_code else "passed"
 
 
 def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
@@ -106,3 +145,22 @@ def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:
 def output_of(outcome: CommandOutcome) -> str:
     """The end of what a command has written, without blank lines around it: many views show one line."""
     return last_lines(outcome.output_tail.decode("utf-8", "replace").strip(), OUTPUT_CHARS)
+
+
+def cause_of(outcome: CommandOutcome) -> str:
+    """Explain a failed command in one line."""
+    failed = sorted(map(str, outcome.junit.failed)) if outcome.junit else []
+    if not failed and (outcome.timed_out or not outcome.excerpt):  # the last line is codeconvoy's own
+        return shorten(output_of(outcome).rpartition("\n")[2]) or f"exit status {outcome.exit_code}"
+    return find_cause(outcome.excerpt, failed)
+
+
+def failure_of(outcome: CommandOutcome) -> str:
+    """Return the end of a failed command's output, with its cause as the last line."""
+    return with_cause(output_of(outcome), cause_of(outcome))
+
+
+def failure_of_prepare(error: AgentError) -> str:
+    """Return the output of a failed `prepare`, with its cause as the last line."""
+    output = re.split(r" has ended with status \d+: ", error.reason, maxsplit=1)[-1]
+    return with_cause(error.reason, f"prepare failed: {find_cause(output)}")

@@ -1,12 +1,13 @@
 """Runs the workspace's check on an agent's edits, before they are proposed."""
 
+import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, with_edits
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, failure_of, failure_of_prepare
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,11 +23,17 @@ class AgentCheck:
     """The job's command that installs dependencies."""
 
     async def failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> str:
-        """The output of the check if it fails because of these edits; else empty."""
+        """Return the output of the check if it fails because of these edits; else nothing.
+
+        That takes a failure before and one after a pass without them: neither a flaky run nor an outage can
+        cause all three. The last line is the cause.
+        """
         if not self.command or not edits:
             return ""
-        output = await self._failure(with_edits(tree, edits))
-        return output if output and not await self._failure(tree) else ""
+        edited = with_edits(tree, edits)
+        if not await self._failure(edited) or await self._failure(tree):
+            return ""
+        return await self._failure(edited)
 
     async def _failure(self, tree: SnapshotTree) -> str:
         """The output of the check if it fails on a snapshot; else empty."""
@@ -37,7 +44,7 @@ class AgentCheck:
         except AgentError as error:  # the edits may name a dependency that can't be installed
             if error.retryable:
                 raise
-            return error.reason
+            return failure_of_prepare(error)
         if outcome.sandbox == "none" or outcome.exit_code == 0:
             return ""
-        return output_of(outcome) or f"exit status {outcome.exit_code}"
+        return await asyncio.to_thread(failure_of, outcome)

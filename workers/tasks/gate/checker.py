@@ -20,7 +20,12 @@ from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.gate.search import CheckRun
 from codeconvoy.workers.tasks.gate.stack import Stack
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.snapshot_commands import (
+    SnapshotCommands,
+    failure_of,
+    failure_of_prepare,
+    output_of,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,16 +97,19 @@ class SandboxChecker(Checker):
         except AgentError as error:
             if error.retryable:
                 raise
-            return CheckRun(CheckOutcome.NOT_STARTED, f"prepare failed: {error.reason}", exit_code=-1)
+            return CheckRun(CheckOutcome.NOT_STARTED, failure_of_prepare(error), exit_code=-1)
         output = output_of(ended) or "no output"
         if ended.sandbox == "none":
             raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
-        run = CheckRun(_outcome(command, ended, output), output, exit_code=ended.exit_code)
+        outcome = _outcome(command, ended, output)
+        if outcome is not CheckOutcome.PASSED:
+            output = await asyncio.to_thread(failure_of, ended)
+        run = CheckRun(outcome, output, exit_code=ended.exit_code)
         if ended.junit is None or not ended.junit.tests:
             return run
         files = _paths_from_every_folder(tree) if ended.junit.failed else set()
         arguments = {str(test): argument_for(test, files) for test in ended.junit.failed}
-        return replace(run, failed_tests=frozenset(arguments), arguments=arguments)
+        return replace(run, report=ended.junit, arguments=arguments)
 
 
 def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:

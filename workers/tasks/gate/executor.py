@@ -45,15 +45,19 @@ class GateTasks(Executor):
         return await self.runner.execute(task)
 
     async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView) -> ProposalPayload | None:
-        """Run a preflight. If it has passed the gate's own check, its snapshot is green."""
+        """Run a preflight. If it has run the gate's own check to its end, its snapshot is green or red."""
         clock = asyncio.get_running_loop().time
         begun = clock()
         made, settings = await self.runner.execute(task), head.base.gate
         assert settings is not None, "checked by the caller"
         ran = work.command, work.prepare, task.directory, work.check_report
         is_same = ran == (head.base.check, settings.prepare, settings.directory, settings.check_report)
-        if is_same and isinstance(made, Proposed) and isinstance(made.result, Checked) and made.result.passed:
-            await self.gate.record_pass(replace(head, changes=made.snapshot), clock() - begun)
+        if is_same and isinstance(made, Proposed) and isinstance(found := made.result, Checked):
+            checked = replace(head, changes=made.snapshot)
+            if found.passed:
+                await self.gate.record_pass(checked, clock() - begun)
+            elif found.is_red:
+                await self.gate.record_failure(checked, found.detail)
         return made
 
     async def _check(self, task: Task, head: WorkspaceView) -> Proposed:

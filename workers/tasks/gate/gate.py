@@ -11,11 +11,14 @@ from dataclasses import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.gate_records import CheckFailed, CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Records, WorkspaceView
+from codeconvoy.workers.sandbox.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.gate.memory import CheckMemory
@@ -92,6 +95,7 @@ class Gate:
             executed=True,
             exit_code=last.exit_code,
             detail=last.output,
+            reason="" if last.has_passed else last.cause,
         )
 
     async def record_pass(self, head: WorkspaceView, seconds: float) -> None:
@@ -99,6 +103,10 @@ class Gate:
         if head.name not in self._memories:
             self._remember(head.name, CheckMemory(head.base, head.changes, slowest_pass=seconds))
         await self._record_head(head, has_passed=True)
+
+    async def record_failure(self, head: WorkspaceView, output: str) -> None:
+        """Record that a snapshot has failed a run outside the gate."""
+        await self._record_head(head, has_passed=False, output=self._checks.clean(output))
 
     async def _record_head(self, head: WorkspaceView, has_passed: bool, output: str = "") -> None:
         """Record that the head is green or red, unless that is known."""
@@ -112,12 +120,11 @@ class Gate:
         if not stack.items:
             return
         memory = await self._memory_of(stack)
-        is_green = None
         while True:
             evidence = self._evidence(stack, memory)
-            if (found := judge_head(evidence)) is not None and found != is_green:
-                is_green = found
-                await self._record_head(head, found, evidence.whole_runs(0)[-1].output)
+            if (is_green := judge_head(evidence)) is not None:
+                await self._record_head(head, is_green, evidence.whole_runs(0)[-1].output)
+                head = replace(head, gate=after_check(head.gate, head.changes, has_passed=is_green))
             match next_move(evidence):
                 case LandBatch(size=size, basis=basis):
                     if await self._is_current(stack, size):
@@ -157,6 +164,10 @@ class Gate:
             can_recheck=bool(_settings(stack.head).recheck),
             risky=frozenset(n for n, item in enumerate(stack.items, 1) if item.proposed.needs_check),
             is_half_landed=gate.turn is not None and gate.turn.head == stack.head.changes,
+            deleted={
+                prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
+                for prefix in range(1, len(stack.items) + 1)
+            },
         )
 
     async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
@@ -164,13 +175,14 @@ class Gate:
         step, limit = self._step_id(stack.head), _settings(stack.head).seconds
         clock = asyncio.get_running_loop().time
         arguments = memory.arguments_for(move.tests)
+        order = memory.moves = memory.moves + 1
 
         async def run(prefix: int) -> None:
             seconds, begun = memory.time_limit(prefix, limit), clock()
             request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments)
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
             is_cut_short = ended.outcome is CheckOutcome.TIMED_OUT and seconds < limit
-            memory.add(prefix, replace(ended, is_cut_short=is_cut_short), clock() - begun)
+            memory.add(prefix, replace(ended, is_cut_short=is_cut_short, order=order), clock() - begun)
 
         async def run_all() -> bool:
             # If one can't run, the others still end: their results are remembered for the next try.
@@ -190,12 +202,18 @@ class Gate:
         return all(item.entry in now.gate.queue for item in stack.items[:size])
 
     async def _reject_first(self, stack: Stack, blame: BlameFirst) -> None:
-        head, entry, output = stack.head, stack.items[0].entry, blame.output
-        if blame.new_failures:
-            output += (
-                f"\n\nTests that fail only with it: {', '.join(self._checks.test_names(blame.new_failures))}"
-            )
-        failed = CheckFailed(head=head.changes, proposal=entry.proposal, output=output)
+        head, entry, found = stack.head, stack.items[0].entry, blame.regressions
+        output, cause = blame.run.output, blame.run.cause
+        if lost := sorted(found.lost):
+            output += f"\n\nTests that run only without it: {', '.join(self._checks.test_names(lost))}"
+            cause = shorten(f"{first_names(lost, NAMED_TESTS)} did not run")
+        if tests := sorted(found.failed):
+            output += f"\n\nTests that fail only with it: {', '.join(self._checks.test_names(tests))}"
+            cause = describe_failed(tests)
+        if blame.is_unproven:
+            cause = "it fails without the change too, and its merge lands only with a check that passes"
+        cause = self._checks.clean(cause)
+        failed = CheckFailed(head=head.changes, proposal=entry.proposal, output=output, cause=cause)
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
         )

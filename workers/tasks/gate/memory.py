@@ -13,11 +13,9 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.projection.protocol import Change
-from codeconvoy.workers.tasks.gate.search import CheckRun
+from codeconvoy.workers.tasks.gate.search import FLAKY_FAILURES, CheckRun
 from codeconvoy.workers.tasks.gate.stack import Stack
 
-MAX_REJECTIONS = 3
-"""Proposals that are sent back in a row before a green head is checked again."""
 HANG_FACTOR, MIN_HANG_SECONDS = 5, 60.0
 """A run of several proposals is stopped after this multiple of the slowest pass, but not before this time."""
 
@@ -33,9 +31,8 @@ class CheckMemory:
     """A fingerprint of each prefix's tree."""
     runs: dict[int, list[CheckRun]] = field(default_factory=dict)
     """By fingerprint."""
-    rejections: int = 0
-    doubts_head: bool = False
-    """The head has to pass again, because the machine may be at fault."""
+    moves: int = 0
+    """The number of times that runs were started."""
     slowest_pass: float | None = None
     """In seconds."""
 
@@ -45,13 +42,17 @@ class CheckMemory:
         for change in landed:
             # A commit may also bring files that no change lists.
             tree ^= _difference(change.files) ^ (_hash(change.commit) if change.commit else 0)
-            self.rejections, self.doubts_head = 0, False
         self.head, self.trees = stack.head.changes, [tree]
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))
         self.runs = {one: self.runs.get(one, []) for one in self.trees}
-        if stack.head.gate.is_green_at(self.head) and not self.doubts_head:
-            self.runs[tree] = [CheckRun(CheckOutcome.PASSED), *(run for run in self.runs[tree] if run.tests)]
+        # The log also has the results of preflights, of final checks and of other workers.
+        gate, whole = stack.head.gate, [run for run in self.runs[tree] if not run.tests]
+        has_passed = bool(whole) and whole[-1].has_passed
+        if gate.is_green_at(self.head) and not has_passed:
+            self.runs[tree] = [CheckRun(CheckOutcome.PASSED)]
+        elif gate.red == self.head and has_passed:
+            self.runs[tree] = []
 
     def runs_on(self, prefix: int) -> list[CheckRun]:
         """Return the runs on a prefix of the stack."""
@@ -66,31 +67,18 @@ class CheckMemory:
     def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
         """Remember a run."""
         self.runs_on(prefix).append(run)
-        if run.tests:
-            return
-        if run.has_passed:
+        if run.has_passed and not run.tests:
             self.slowest_pass = max(seconds, self.slowest_pass or 0.0)
-            self.rejections, self.doubts_head = 0, False
-        elif run.outcome is CheckOutcome.NOT_STARTED and prefix == 1:
-            self._doubt_head()
 
     def reject_first(self) -> None:
         """Note that the first proposal is sent back. If it comes again unchanged, it gets new runs."""
-        self.runs = {self.trees[0]: self.runs_on(0)}
-        self.rejections += 1
-        if self.rejections >= MAX_REJECTIONS:
-            self._doubt_head()
+        self.runs = {self.trees[0]: [run for run in self.runs_on(0) if not run.tests][-FLAKY_FAILURES:]}
 
     def time_limit(self, prefix: int, seconds: float) -> float:
         """Return the time limit of a run. Only the last run of a search waits all `seconds`."""
         if prefix <= 1 or self.slowest_pass is None:
             return seconds
         return min(seconds, max(MIN_HANG_SECONDS, HANG_FACTOR * self.slowest_pass))
-
-    def _doubt_head(self) -> None:
-        if any(run.has_passed and not run.tests for run in self.runs_on(0)):
-            self.runs_on(0).clear()
-            self.doubts_head = True
 
 
 def _difference(files: Iterable[Changed]) -> int:

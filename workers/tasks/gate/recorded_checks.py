@@ -11,7 +11,7 @@ from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome
 from codeconvoy.workers.engine.handler import AWAY
 from codeconvoy.workers.redact import BY_SHAPE, Redact
 from codeconvoy.workers.tasks.gate.checker import Checker, CheckRequest
-from codeconvoy.workers.tasks.gate.search import CheckRun
+from codeconvoy.workers.tasks.gate.search import CheckRun, latest_failures
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import clean_text
 
@@ -44,9 +44,7 @@ class RecordedChecks:
         try:
             await self.write(head.name, begun)
             run = await self.checker.run(request)
-            run = replace(
-                run, output=clean_text(without_colours(run.output), self.redact), tests=request.tests
-            )
+            run = replace(run, output=self.clean(run.output), tests=request.tests)
             return run
         finally:
             try:
@@ -59,6 +57,10 @@ class RecordedChecks:
         """Write a record about a workspace's gate."""
         await self.writer.append(self.writer.ownerless(workspace, "", record))
 
+    def clean(self, output: str) -> str:
+        """Return the output of a check, fit for a record."""
+        return clean_text(without_colours(output), self.redact)
+
     def test_names(self, tests: Sequence[str]) -> tuple[str, ...]:
         """Return the first names of tests, fit for a record."""
         return tuple(clean_text(test, self.redact, MAX_CAUSE_CHARS) for test in tests[:MAX_NAMED_TESTS])
@@ -66,7 +68,7 @@ class RecordedChecks:
     def _ended(
         self, begun: CheckBegun, run: CheckRun, earlier: Sequence[CheckRun], seconds: float
     ) -> CheckEnded:
-        failures = [one for one in earlier if not (one.has_passed or one.tests or one.is_cut_short)]
+        failures = latest_failures([one for one in earlier if not (one.tests or one.is_cut_short)])
         is_flaky = run.has_passed and not run.tests and bool(failures)
         shown = failures[-1] if is_flaky else run
         return CheckEnded(
@@ -78,5 +80,5 @@ class RecordedChecks:
             seconds=seconds,
             is_flaky=is_flaky,
             output="" if shown.has_passed else last_lines(shown.output, MAX_REASON_CHARS),
-            failed_tests=self.test_names(sorted(shown.failed_tests or ())),
+            failed_tests=self.test_names(sorted(shown.failed_tests)),
         )

@@ -3,12 +3,18 @@
 Queued proposals are stacked on the head. Prefix n is the head with the first n of them, so prefix 0 is the
 head. The whole stack is checked first. If it fails, shorter prefixes are checked, until one can land or the
 first proposal fails alone.
+
+Blame needs evidence: the same failure before and after a run of the head that lacks it. Neither one flaky run
+nor one outage, however long, can cause all three.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
+from codeconvoy.workers.sandbox.junit import JunitReport
+from codeconvoy.workers.tasks.gate.regressions import Regressions, find_regressions
 
 FAILURES, FLAKY_FAILURES = 2, 4
 """Failed runs before a head is red or a proposal is blamed: normally, and once the check has been flaky."""
@@ -22,8 +28,9 @@ class CheckRun:
 
     outcome: CheckOutcome
     output: str = ""
-    failed_tests: frozenset[str] | None = None
-    """The failures in the run's test report; None: there is no report."""
+    """The end of the output. If the run has failed, the last line is the cause."""
+    report: JunitReport | None = None
+    """None: there is no report, or it lists no test."""
     tests: tuple[str, ...] = ()
     """The tests to which the run was limited; empty: it was the whole check."""
     exit_code: int = 0
@@ -31,6 +38,18 @@ class CheckRun:
     """The run was stopped before the gate's time limit, because it took far longer than those that pass."""
     arguments: Mapping[str, str] = field(default_factory=dict)
     """What `recheck` needs to run each failed test; empty for one that can't be named."""
+    order: int = 0
+    """A run with a higher number has begun after this one had ended."""
+
+    @property
+    def failed_tests(self) -> frozenset[str]:
+        """The names of the failures in the run's report."""
+        return frozenset(map(str, self.report.failed if self.report else ()))
+
+    @property
+    def cause(self) -> str:
+        """The line that explains a failed run."""
+        return self.output.rpartition("\n")[2]
 
     @property
     def has_passed(self) -> bool:
@@ -53,6 +72,8 @@ class Evidence:
     """The positions, from 1, of the proposals that must never land unchecked."""
     is_half_landed: bool = False
     """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
+    deleted: Mapping[int, Collection[str]] = field(default_factory=dict)
+    """The paths that each prefix deletes."""
 
     @property
     def size(self) -> int:
@@ -62,6 +83,13 @@ class Evidence:
     def whole_runs(self, prefix: int) -> list[CheckRun]:
         """Return the runs of the whole check. The head and a single proposal get the full time limit."""
         return [run for run in self.runs[prefix] if not (run.tests or (run.is_cut_short and prefix <= 1))]
+
+    def regressions(self, prefix: int, run: CheckRun) -> Regressions:
+        """Return the tests that are worse in a run on a prefix than on the head."""
+        if run.report is None:
+            return Regressions()
+        head = [one.report for one in latest_failures(self.whole_runs(0)) if one.report]
+        return find_regressions(head, run.report, self.deleted.get(prefix, ()), is_alone=prefix == 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,16 +113,25 @@ class LandBatch:
 class BlameFirst:
     """Send the first proposal back."""
 
-    output: str
-    new_failures: tuple[str, ...] = ()
+    run: CheckRun
+    regressions: Regressions = field(default_factory=Regressions)
+    is_unproven: bool = False
+    """It is not at fault, but must not land unchecked, and the head is red."""
+
+
+def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
+    """Return the runs since the last pass."""
+    return list(takewhile(lambda run: not run.has_passed, reversed(runs)))[::-1]
 
 
 def judge_head(evidence: Evidence) -> bool | None:
-    """Return whether the head is green; None if that takes another run. One pass counts."""
+    """Return whether the head is green; None if that takes another run. A pass overrules earlier failures."""
     runs = evidence.whole_runs(0)
-    if any(run.has_passed for run in runs):
+    if runs and runs[-1].has_passed:
         return True
-    return False if len(runs) >= (FLAKY_FAILURES if evidence.is_flaky else FAILURES) else None
+    return (
+        False if len(latest_failures(runs)) >= (FLAKY_FAILURES if evidence.is_flaky else FAILURES) else None
+    )
 
 
 def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
@@ -104,23 +141,30 @@ def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
         return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))
     if passed := [prefix for prefix, run in runs if run.has_passed]:
         return LandBatch(passed[-1])
-    is_green = judge_head(evidence)
-    if is_green is None:
-        return RunChecks((0,))
+    is_green, head = judge_head(evidence), evidence.whole_runs(0)
     if is_green:
-        return _find_culprit(evidence, runs[0][0], frozenset())
-    known = frozenset(test for run in evidence.whole_runs(0) for test in run.failed_tests or ())
-    if not known:
-        return _on_red_head(evidence)
-    if no_worse := [prefix for prefix, run in runs if _fails_only(run, known)]:
+        return _find_culprit(evidence, runs[0][0])
+    # The head may have been red only during an outage.
+    if is_green is None or head[-1].order < min(run.order for _, run in runs):
+        return RunChecks((0,))
+    if not head[-1].failed_tests:
+        return RunChecks((0,)) if head[-2].failed_tests else _on_red_head(evidence)
+    if no_worse := [prefix for prefix, run in runs if _is_no_worse(evidence, prefix, run)]:
         return LandBatch(no_worse[-1], Basis.NO_NEW_FAILURES)
-    return _find_culprit(evidence, runs[0][0], known)
+    return _find_culprit(evidence, runs[0][0])
 
 
-def _fails_only(run: CheckRun, known: frozenset[str]) -> bool:
-    """Whether known failures explain a failed run. Without a failed test, it has another cause."""
-    failed = run.failed_tests or frozenset()
-    return run.outcome is CheckOutcome.FAILED and bool(failed) and failed <= known
+def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
+    """Whether the red head explains a failed run."""
+    if (
+        run.outcome is not CheckOutcome.FAILED
+        or run.report is None
+        or evidence.regressions(prefix, run).names
+    ):
+        return False
+    # If all tests pass, a later step of the check fails, which the head may never have reached.
+    passed = (len(one.report.passed) for one in latest_failures(evidence.whole_runs(0)) if one.report)
+    return bool(run.report.failed) or (prefix == 1 and len(run.report.passed) >= max(passed))
 
 
 def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
@@ -130,39 +174,59 @@ def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
         return RunChecks(tuple(untried[: evidence.width]))
     if size := min(evidence.risky, default=evidence.size + 1) - 1:
         return LandBatch(size, Basis.UNCHECKED)
-    return RunChecks((1,)) if 1 in untried else BlameFirst(evidence.whole_runs(1)[-1].output)
+    return RunChecks((1,)) if 1 in untried else BlameFirst(evidence.whole_runs(1)[-1], is_unproven=True)
 
 
-def _find_culprit(evidence: Evidence, failing: int, known: frozenset[str]) -> RunChecks | BlameFirst:
-    """Narrow down the shortest prefix that has failed. `known` are the tests that fail on the head."""
-    failure = evidence.whole_runs(failing)[-1]
-    tests = tuple(sorted((failure.failed_tests or frozenset()) - known))[:MAX_RECHECKED]
-    if failing > 1:
-        by_tests = _recheck(evidence, failing, tests) if evidence.can_recheck and tests else None
-        return by_tests or RunChecks(_spread(0, failing, evidence.width))
-    if evidence.is_flaky:  # then the failure of a longer prefix is no proof: that may have its own culprit
-        is_certain = len(evidence.whole_runs(1)) >= FLAKY_FAILURES
-    else:
-        is_certain = sum(len(evidence.whole_runs(n)) for n in range(1, evidence.size + 1)) >= FAILURES
-    return BlameFirst(failure.output, tests) if is_certain else RunChecks((1,))
+def _find_culprit(evidence: Evidence, failing: int) -> RunChecks | BlameFirst:
+    """Narrow down the shortest prefix that has failed."""
+    if failing == 1:
+        return _prove(evidence)
+    tests = tuple(sorted(evidence.regressions(failing, evidence.whole_runs(failing)[-1]).failed))
+    by_tests = _recheck(evidence, failing, tests[:MAX_RECHECKED]) if evidence.can_recheck and tests else None
+    return by_tests or RunChecks(_spread(0, failing, evidence.width))
 
 
 def _recheck(evidence: Evidence, failing: int, tests: tuple[str, ...]) -> RunChecks | BlameFirst | None:
     """Search with the failed tests alone. Return None if they fail on the head when they are run alone."""
     runs = {n: run for n in range(failing) for run in evidence.runs[n] if run.tests == tests}
     # Only the report counts: the command also fails on a prefix that doesn't have such a test yet.
-    first_bad = min(
-        (n for n, run in runs.items() if set(tests) & (run.failed_tests or set())), default=failing
-    )
+    first_bad = min((n for n, run in runs.items() if run.failed_tests.intersection(tests)), default=failing)
     last_good = max((n for n in runs if n < first_bad), default=-1)
     if first_bad == 0:
         return None
     if first_bad - last_good > 1:
         return RunChecks(_spread(last_good, first_bad, evidence.width), tests)
     if last_good > 0:
-        is_conclusive = runs[last_good].failed_tests is not None
+        is_conclusive = runs[last_good].report is not None
         return RunChecks((last_good,)) if is_conclusive or first_bad < failing else None
-    return RunChecks((1,)) if evidence.is_flaky else BlameFirst(runs[1].output, tests)
+    # Only a whole report can be compared with that of a red head.
+    return _prove(evidence, tests if judge_head(evidence) and not evidence.is_flaky else ())
+
+
+def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | BlameFirst:
+    """Blame the first proposal, or ask for the run that the evidence lacks. `tests` may suffice for it."""
+    head, alone = evidence.whole_runs(0)[-1], evidence.whole_runs(1)
+    before = [
+        (prefix, evidence.regressions(prefix, run).names)
+        for prefix in range(1, evidence.size + 1)
+        for run in evidence.runs[prefix]
+        if not run.tests and run.order < head.order
+    ]
+    failures = [run for run in evidence.runs[1] if run.tests == tests] if tests else alone
+    if not before:
+        return RunChecks((0,))
+    if not failures or failures[-1].order <= head.order:
+        return RunChecks((1,), tests)
+    found = evidence.regressions(1, failures[-1])
+    # Without names, the failure of a longer prefix is no proof: that may have its own culprit. A change that
+    # always fails, each time in another test, is at fault all the same.
+    is_steady = len(alone) >= FLAKY_FAILURES
+    if not any(
+        found.names & names or (prefix == 1 and (is_steady or not (found.names and names)))
+        for prefix, names in before
+    ):
+        return RunChecks((1,) if tests else (0,))
+    return BlameFirst(failures[-1], found) if is_steady or not evidence.is_flaky else RunChecks((1,))
 
 
 def _spread(low: int, high: int, count: int) -> tuple[int, ...]:

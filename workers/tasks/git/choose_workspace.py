@@ -15,7 +15,7 @@ from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import contains
-from codeconvoy.workers.git.lifetime import why_over, why_unfit
+from codeconvoy.workers.git.lifetime import why_discarded, why_over, why_unfit
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, ref_name
 from codeconvoy.workers.projection.protocol import WorkspaceView
@@ -83,6 +83,10 @@ async def _continue(
         return await enter_workspace(access, task, work, source, asked)
     lineage = await access.lineage(view, source)
     over = await asyncio.to_thread(why_over, source.repo, view.base, lineage, tip, source.commit)
+    if not over and view.published is not None and view.published.red_branch:
+        red_tip = await asyncio.to_thread(branch_tip, source, view.published.red_branch)
+        kept = (source.commit, *filter(None, [tip]))
+        over = await asyncio.to_thread(why_discarded, source.repo, lineage, red_tip, kept)
     try:
         return over or why_unfit(view.base, asked) or await enter_workspace(access, task, work, source, asked)
     except RefConflict as conflict:  # with work that is not on the branch yet

@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.orchestrator.cli.job_view import changes
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
-from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, EditWork
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
@@ -37,6 +37,26 @@ def test_no_agent_is_asked_if_a_command_cannot_run(fields):
     world.answer(world.one(CheckWork)[0], result=result)
     world.ends(JobStatus.FAILED, "x: not found\nRemedy: Install x")
     assert {task.role for task in world.queue} == {"git", "runner"}
+
+
+@pytest.mark.parametrize("checks_nothing", [False, True])
+@pytest.mark.parametrize("confirms", [False, True])
+def test_a_user_at_a_terminal_decides_before_anything_lands_unchecked(confirms, checks_nothing):
+    world = imported(check="x", human=HumanSpec(confirms_unchecked=confirms))
+    result = Checked(passed=False, executed=True, exit_code=1, checks_nothing=checks_nothing)
+    world.answer(world.one(CheckWork)[0], result=result)
+    if confirms and checks_nothing:
+        world.ends(JobStatus.CANCELLED, "nothing would be checked")
+    assert any(isinstance(task.work, EditWork) for task in world.queue) != (confirms and checks_nothing)
+
+
+def test_the_reason_of_a_failed_check_is_its_cause():
+    world = imported(check="x", has_preflight=False)
+    world.writes(world.one(EditWork))
+    world.closes()
+    result = Checked(passed=False, executed=True, exit_code=1, detail="# duration_ms 2", reason="adds failed")
+    world.answer(world.one(CheckWork)[0], result=result)
+    assert world.state.reason == "the check failed with exit status 1: adds failed"
 
 
 def test_the_warnings_of_a_preflight_are_printed():

@@ -15,18 +15,20 @@ from tests.support.git_repos import repository
 pytestmark = pytest.mark.sandbox
 
 FILES = {
+    ".gitignore": b".env\n*.log\n",
     "test.sh": b"true\n",
     "requirements.txt": b"Some-Library>=1\n",
     "package.json": b'{"dependencies": {"left-pad": "^1"}, "devDependencies": {"@shop/kit": "2"}}',
 }
 
 
-def preflight(tmp_path, check, prepare="", directory="", seconds=60):
+def preflight(tmp_path, check, prepare="", directory="", seconds=60, report=""):
     repo = repository(tmp_path / "repo", FILES)
+    (repo / ".env").write_text("SHOP_KEY=made-up\n")
     settings = load_settings(cache=tmp_path / "cache")
     commands = local_commands(settings, directory, CommandLog())
     return asyncio.run(
-        run_preflight(commands, local_tree(settings, str(repo), "HEAD"), prepare, check, seconds)
+        run_preflight(commands, local_tree(settings, str(repo), "HEAD"), prepare, check, seconds, report)
     )
 
 
@@ -84,12 +86,46 @@ def test_what_the_sandbox_lacks_is_reported_even_if_the_check_passes(tmp_path, m
 def test_a_failing_check_has_started(tmp_path):
     result = preflight(tmp_path, "echo 1 failed; exit 1")
     assert (result.executed, result.passed) == (True, False)
-    assert result.reason == "the check fails before any change (exit status 1): 1 failed"
+    assert result.reason.startswith("the check fails before any change (exit status 1): 1 failed\n")
+    assert result.is_red
+
+
+@pytest.mark.parametrize(("case", "checks_nothing"), [("<failure/>", False), ("", True), ("<", True)])
+def test_a_red_base_needs_a_report_with_failed_tests(tmp_path, case, checks_nothing):
+    check = f"""echo '<testsuite><testcase name="adds">{case}</testcase></testsuite>' > r.xml; exit 1"""
+    result = preflight(tmp_path, check, report="r.xml")
+    assert (result.executed, result.checks_nothing) == (True, checks_nothing)
+    assert ("Warning: nothing is checked" if checks_nothing else "adds failed") in result.reason
+
+
+def test_the_cause_is_found_at_the_start_of_a_long_output(tmp_path):
+    assert "adds failed" in preflight(tmp_path, "echo not ok 1 - adds; seq 200000; exit 1").reason
+
+
+@pytest.mark.parametrize(
+    ("code", "thing", "setting"),
+    [
+        ("import socket; socket.create_connection(('127.0.0.1', 5432))", "a server", "[services.NAME]"),
+        ("import os; os.environ['SHOP_KEY']", "the variable SHOP_KEY", "If .env sets it"),
+        ("open('.env')", "the ignored file .env", "CONVOY_SANDBOX_FILES"),
+        ("import os; open(os.path.abspath('.env'))", "the ignored file .env", "CONVOY_SANDBOX_FILES"),
+    ],
+)
+def test_a_broken_environment_is_no_red_base(tmp_path, code, thing, setting):
+    result = preflight(tmp_path, f'python3 -c "{code}"')
+    assert not result.executed
+    assert f"the check needs {thing}," in result.reason
+    assert setting in result.remedy
+
+
+@pytest.mark.parametrize("code", ["{}['SHOP_KEY']", "open('never-written.log')"])
+def test_a_bug_that_resembles_a_broken_environment_is_a_red_base(tmp_path, code):
+    assert preflight(tmp_path, f'python3 -c "{code}"').executed
 
 
 def test_agents_do_not_wait_for_the_end_of_a_long_check(tmp_path):
     result = preflight(tmp_path, "sleep 1000", seconds=0.2)
-    assert (result.executed, result.passed, result.remedy) == (True, False, "")
+    assert (result.executed, result.passed, result.is_red, result.remedy) == (True, False, False, "")
 
 
 def test_prepare_is_tried_without_a_check(tmp_path):
@@ -110,7 +146,6 @@ def test_a_missing_start_folder_is_named(tmp_path):
         "Error: Cannot find module './shop'",
         "ModuleNotFoundError: No module named 'cart'",
         "--- Captured stderr ---\n/bin/sh: 1: convert: not found\n1 failed",
-        "socket.gaierror: Temporary failure in name resolution\n1 failed, 80 passed",
         "error[E0425]: cannot find function `total` in this scope",
         "make: *** [Makefile:2: test] Error 1",
     ],

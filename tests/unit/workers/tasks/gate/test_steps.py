@@ -1,6 +1,8 @@
 """The gate's worker on a real fold: what lands, who is blamed, and how many runs that takes."""
 
 import asyncio
+from dataclasses import replace
+from itertools import product
 from random import Random
 
 import msgspec
@@ -20,7 +22,7 @@ from codeconvoy.workers.tasks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.gate.search import CheckRun
 from codeconvoy.workers.tasks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
-from tests.support.gate_world import LIMIT_SECONDS, GateWorld
+from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of
 from tests.support.memory_workspaces import NAME
 from tests.support.task_world import a_task
 
@@ -66,7 +68,7 @@ def test_exactly_the_culprits_are_sent_back(width: int, has_report: bool) -> Non
 
 
 @pytest.mark.parametrize("culprit", range(8))
-@pytest.mark.parametrize(("has_report", "whole_runs"), [(False, 6), (True, 4)])
+@pytest.mark.parametrize(("has_report", "whole_runs"), [(False, 7), (True, 4)])
 def test_the_search_takes_few_whole_runs(culprit: int, has_report: bool, whole_runs: int) -> None:
     world = fill(GateWorld({"a": b""}, has_report=has_report), 8, culprit)
     world.drain()
@@ -236,7 +238,7 @@ def test_a_test_that_always_fails_when_run_alone_blames_nobody() -> None:
     world = fill(GateWorld({"a": b""}, has_report=True), 8, 5)
 
     async def fail_alone(request: CheckRequest) -> CheckRun | None:
-        return CheckRun(CheckOutcome.FAILED, "", frozenset(request.tests)) if request.tests else None
+        return CheckRun(CheckOutcome.FAILED, "", report_of(request.tests)) if request.tests else None
 
     world.interfere = fail_alone
     world.drain()
@@ -271,8 +273,103 @@ def test_only_the_last_run_of_a_hanging_change_gets_the_whole_time_limit() -> No
     assert (world.blamed(), limits) == ({"t9"}, [60, 60, 60, LIMIT_SECONDS])
 
 
-@pytest.mark.parametrize(("outcome", "blamed"), [(CheckOutcome.NOT_STARTED, 0), (CheckOutcome.FAILED, 3)])
-def test_a_broken_machine_shows_as_a_red_head(outcome: CheckOutcome, blamed: int) -> None:
+@pytest.mark.parametrize("has_report", [False, True])
+@pytest.mark.parametrize("culprit", [0, 3, 9])
+def test_no_outage_gets_a_change_blamed(culprit: int, has_report: bool) -> None:
+    for begins, runs in product(range(8), (1, 2, 3, 5)):
+        world = fill(GateWorld({"a": b""}, has_report=has_report), 5, culprit)
+
+        async def fail(request: CheckRequest, world=world, down=range(begins, begins + runs)):
+            return FAILURE if len(world.requests) - 1 in down else None
+
+        world.interfere = fail
+        world.drain()
+        assert world.blamed() <= {f"t{culprit}"}, (begins, runs)
+
+
+def test_two_different_flaky_tests_are_no_repeated_failure() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 1)
+    failures = {1: "one", 3: "other"}
+
+    async def flake(request: CheckRequest) -> CheckRun | None:
+        test = failures.get(len(world.requests))
+        return CheckRun(CheckOutcome.FAILED, "", report_of([test])) if test else None
+
+    world.interfere = flake
+    world.drain()
+    assert (world.blamed(), world.state.green) == (set(), 1)
+
+
+def test_a_change_that_always_fails_in_another_test_is_blamed() -> None:
+    world = fill(GateWorld({"a": b""}, has_report=True), 1)
+
+    async def fail(request: CheckRequest) -> CheckRun | None:
+        report = report_of([f"test {len(world.requests)}"])
+        return CheckRun(CheckOutcome.FAILED, "", report) if request.prefix else None
+
+    world.interfere = fail
+    world.drain()
+    assert world.blamed() == {"t0"}
+
+
+def test_a_head_that_was_red_only_for_a_while_does_not_open_the_gate() -> None:
+    world = GateWorld({"a": b""})
+    world.queue("risky", {"b": b""}, rules=tuple(MergeRule))
+
+    async def fail(request: CheckRequest) -> CheckRun:
+        return FAILURE
+
+    world.interfere = fail
+    world.drain()
+    assert "without the change too" in world.answer("risky").check_cause
+    world.interfere = None
+    fill(world, 1, 0).drain()
+    assert (world.blamed(), world.state.red) == ({"risky", "t0"}, None)
+
+
+def test_moving_a_failing_test_lands_and_excuses_nobody_else() -> None:
+    world = GateWorld({"old": b"broken"}, has_report=True)
+    world.queue("move", {"old": None, "moved": b"broken"})
+    fill(world, 1, 0).drain()
+    assert (world.blamed(), world.answer("t0").check_cause) == ({"t0"}, "f0 failed")
+
+
+@pytest.mark.parametrize(("passed", "blamed"), [(["a", "old"], set()), (["old"], {"fix"})])
+def test_a_repair_is_not_blamed_for_a_later_step_of_the_check(passed: list[str], blamed: set[str]) -> None:
+    world = GateWorld({"a": b"", "old": b"broken"}, has_report=True)
+    world.queue("fix", {"old": b"mended"})
+
+    async def lint(request: CheckRequest) -> CheckRun | None:
+        return CheckRun(CheckOutcome.FAILED, "lint", report_of([], passed)) if request.prefix else None
+
+    world.interfere = lint
+    world.drain()
+    assert world.blamed() == blamed
+
+
+@pytest.mark.parametrize("is_red", [False, True])
+def test_a_failed_preflight_makes_a_green_head_red(is_red: bool) -> None:
+    world = GateWorld({"a": b""})
+
+    class Runner:
+        async def execute(self, task: Task) -> Proposed:
+            found = Checked(passed=False, executed=True, exit_code=1, detail="expired", is_red=is_red)
+            return Proposed(snapshot=0, result=found)
+
+    async def fail(request: CheckRequest) -> CheckRun:
+        return FAILURE
+
+    world.interfere = fail
+    executor = replace(world.executor, runner=Runner())
+    command = world.log.workspace.base.check
+    asyncio.run(executor.execute(a_task(CheckWork(command=command, is_preflight=True))))
+    assert world.state.red_output == "expired" * is_red
+    final = asyncio.run(executor.execute(a_task(CheckWork(command=command)))).result
+    assert (final.passed, final.reason) == (not is_red, "by chance" * is_red)
+
+
+@pytest.mark.parametrize("outcome", [CheckOutcome.NOT_STARTED, CheckOutcome.FAILED])
+def test_a_broken_machine_shows_as_a_red_head(outcome: CheckOutcome) -> None:
     world = fill(GateWorld({"a": b""}), 6)
 
     async def fail(request: CheckRequest) -> CheckRun:
@@ -280,7 +377,7 @@ def test_a_broken_machine_shows_as_a_red_head(outcome: CheckOutcome, blamed: int
 
     world.interfere = fail
     world.drain()
-    assert (len(world.blamed()), world.state.green, world.state.red_output) == (blamed, 0, "make: not found")
+    assert (len(world.blamed()), world.state.green, world.state.red_output) == (0, 0, "make: not found")
     world.log.add(world.record(GateConfigured(settings=GateSettings(prepare="install", seconds=9)), ""))
     assert world.state.red is None
 

@@ -1,0 +1,52 @@
+"""Messages that show a broken environment, and those that only quote one."""
+
+import pytest
+
+from codeconvoy.workers.tasks.missing_environment import find_lack
+
+PYTEST = """=== FAILURES ===
+___ test_retry ___
+    server = Mock(side_effect=OSError("Connection refused"))
+E   {error}
+--- Captured log call ---
+ERROR    shop:retry.py:9 Connection refused
+=== short test summary info ===
+1 failed in 0.1s
+"""
+
+
+@pytest.mark.parametrize(
+    ("output", "thing"),
+    [
+        (PYTEST.format(error="redis.ConnectionError: Error 111 connecting. Connection refused."), "a server"),
+        (
+            PYTEST.format(error="TypeError: x") + "curl: (7) Failed to connect to localhost port 80",
+            "a server",
+        ),
+        (
+            'OperationalError: connection to server on socket "/run/.s.PGSQL.5432" failed: No such file',
+            "a server",
+        ),
+        ("  error: 'connect ECONNREFUSED 127.0.0.1:5432'", "a server"),
+        ("    db_test.go:12: dial tcp 127.0.0.1:6379: connect: connection refused", "a server"),
+        ("a_test.go:9: dial tcp: lookup shop.example on [::1]:53: read: connection refused", "the network"),
+        (
+            "socket.gaierror: [Errno -3] Temporary failure in name resolution\n1 failed, 80 passed",
+            "the network",
+        ),
+        ("ImproperlyConfigured: Set the SECRET_KEY environment variable", "the variable SECRET_KEY"),
+        ("error: Environment variable not found: DATABASE_URL.", "the variable DATABASE_URL"),
+        ("Error: Missing required environment variable: TOKEN", "the variable TOKEN"),
+        ("panic: SHOP_URL must be set", "the variable SHOP_URL"),
+        ("Error: ENOENT: no such file or directory, open 'config/local.json'", "the ignored file local.json"),
+        ("Error: ENOENT: no such file or directory, open 'config/other.json'", None),
+        (PYTEST.format(error="TypeError: x"), None),
+        (PYTEST.format(error="assert 'timeout' == 'Connection refused'"), None),
+        ("ok 1 - retries on ECONNREFUSED\nnot ok 2 - adds", None),
+        ("WARNING: SENTRY_DSN is not set\nTypeError: x", None),
+        ("test_db (a.T.test_db) ... skipped 'DATABASE_URL is not set'\nTypeError: x", None),
+    ],
+)
+def test_what_a_check_lacks(output, thing):
+    lack = find_lack(output, "config/local.json".__eq__)
+    assert (lack and lack.thing) == thing

@@ -1,0 +1,82 @@
+"""Finds the line that explains a failed command: the tests that fail, or else its first error.
+
+The last line of an output seldom does. It is a duration, the path of a log, or a complaint of make.
+"""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, first_names, without_colours
+
+NAMED_TESTS = 3
+_MAX_LINE_CHARS = 1_000
+"""The rest of a line is not searched, so that no pattern takes long."""
+
+_FAILED_TESTS = (
+    r"(?:FAILED|ERROR) ([^\s:]+\.py(?:::.+?)?)(?: - .*)?$",  # pytest
+    r"(?:FAIL|ERROR): (\w+ \([\w.]+\))",  # unittest
+    r"(?:--- FAIL: |=== FAIL: \S+ )(\S+) \(",  # Go, gotestsum
+    r"test (.+) \.\.\. FAILED$",  # Cargo
+    r"FAIL \[ *[\d.]+s\] (.+)",  # nextest
+    r"not ok \d+ (?:- )?(?!.*# (?i:todo|skip))(.+)",  # TAP
+    r"✖ (.+) \([\d.]+ms\)$",  # Node
+    r"● (?!Console$|Test suite failed|.*(?:Warning|Error):?$)(.+)",  # Jest
+    r"FAIL +(\S+ > .+)",  # Vitest
+    r"\[ERROR\] (\S+) +(?:-- )?Time elapsed: .*<<< (?:FAILURE|ERROR)!",  # Surefire
+    r"(\S+ > .+) FAILED$",  # Gradle
+    r"\d+ - (.+) \((?:Failed|Not Run|Timeout|SEGFAULT|Subprocess aborted)\)",  # CTest
+    r"rspec (\./\S+)",
+)
+_ERRORS = (
+    r"(?:\[ERROR\] |e: )?\S+\.\w+(?::\d+|:\[\d+,\d+\]|\(\d+,\d+\)).{0,12}\b(?i:error)\b",  # compilers, mypy
+    r"\[ERROR\] \S+\.\w+:\[\d+,\d+\]|\S+\.go:\d+:\d+: |\S+\.py:\d+:\d+: [A-Z]+\d+ ",  # javac, Go, linters
+    r"[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::|$)|panic: |thread '.*' .*panicked at ",
+    r"(?:error|fatal|ERROR|FATAL)(?:\[\w+\])?: ",
+    r"\d+:\d+ +error +\S|[A-Z]{1,4}\d{3,4} \S",  # ESLint, Ruff
+)
+_SUMMARY = re.compile(
+    r"# (?:duration_ms|tests|suites|pass|fail|cancelled|skipped|todo) |ℹ |npm (?:error|ERR!|notice)"
+    r"|g?make(?:\[\d+\])?: |\[(?:INFO|ERROR)\]|(?:Time|Duration|Start at)\b|info Visit |\W*ELIFECYCLE"
+    r"|error Command failed|Node\.js v\d|exit status \d+$|FAIL$|\W*$"
+)
+"""Lines with which tools end, whatever has failed."""
+
+
+def find_cause(output: str, failed_tests: Iterable[str] = ()) -> str:
+    """Return one line. `failed_tests` are those of a report; without any, they are searched in the output."""
+    lines = [line.removeprefix("E ").lstrip() for line in plain_lines(output)]  # pytest marks errors so
+    tests = list(failed_tests) or list(dict.fromkeys(found[1] for found in _matches(_FAILED_TESTS, lines)))
+    if tests:
+        return describe_failed(tests)
+    errors = (found.string for found in _matches(_ERRORS, lines))
+    others = (line for line in reversed(lines) if not _SUMMARY.match(line))
+    return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else "no output"))
+
+
+def describe_failed(tests: Sequence[str]) -> str:
+    """Name the first of some failed tests."""
+    names = [shorten(test, MAX_CAUSE_CHARS // 2) for test in tests[:NAMED_TESTS]]
+    shown = max(count for count in range(1, NAMED_TESTS + 1) if len("".join(names[:count])) <= 200)
+    return f"{first_names([*names, *tests[NAMED_TESTS:]], shown)} failed"
+
+
+def with_cause(output: str, cause: str) -> str:
+    """Return an output that ends with its cause, so that every excerpt of its end has it."""
+    return output if output.rpartition("\n")[2].strip() == cause else f"{output}\n\n{cause}".lstrip()
+
+
+def plain_lines(output: str) -> list[str]:
+    """Return the lines that are not blank, without colours and indentation."""
+    lines = (line.strip()[:_MAX_LINE_CHARS] for line in without_colours(output).splitlines())
+    return [line for line in lines if line]
+
+
+def shorten(text: str, limit: int = MAX_CAUSE_CHARS) -> str:
+    """Fit a text on one line. It is cut between words if possible: half a secret would not be redacted."""
+    line = " ".join(text.split())
+    return line if len(line) <= limit else f"{line[:limit].rpartition(' ')[0] or line[: limit - 1]}…"
+
+
+def _matches(patterns: Sequence[str], lines: Sequence[str]) -> Iterator[re.Match[str]]:
+    compiled = [re.compile(pattern) for pattern in patterns]
+    return (found for line in lines for pattern in compiled if (found := pattern.match(line)))

@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.needs import order_tasks
-from codeconvoy.schemas.job.preflight import needs_confirmation, start_preflight
+from codeconvoy.schemas.job.preflight import start_preflight
 from codeconvoy.schemas.job.replies import refuse
 from codeconvoy.schemas.job.stages import start_units
 from codeconvoy.schemas.job.state import GIT_ROLE
@@ -107,7 +107,7 @@ def on_preflight(step: Step, result: Checked) -> None:
     """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
     if not result.executed:
         step.ends(JobStatus.FAILED, f"no agent was started, because {result.reason}\nRemedy: {result.remedy}")
-    elif needs_confirmation(step.job):
+    elif result.checks_nothing and step.spec.human.confirms_unchecked:
         step.ends(JobStatus.CANCELLED, "no agent was started, because nothing would be checked")
     _plan_or_begin(step)
 

@@ -31,7 +31,7 @@ def preflight_of(job: JobState) -> Checked | None:
 
 
 def needs_confirmation(job: JobState) -> bool:
-    """Return whether a job ends after its preflight, so that its user can decide to go on unchecked."""
+    """Return whether a job has ended after its preflight, so that its user can decide to go on unchecked."""
     found, asks = preflight_of(job), job.spec is not None and job.spec.human.confirms_unchecked
     return asks and found is not None and found.checks_nothing
 

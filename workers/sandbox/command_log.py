@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from copy import copy
 
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.sandbox.session import Session
@@ -16,6 +17,9 @@ class CommandLog:
     def __init__(self, echo: Callable[[bytes], None] | None = None, limit: int = MAX_LOG_BYTES) -> None:
         """Begin an empty log. `echo` is called with everything that is written to it."""
         self._echo, self._half = echo, limit // 2
+        self._clear()
+
+    def _clear(self) -> None:
         self._head, self._tail = bytearray(), bytearray()
         self._written = 0
         self._is_at_line_start = True
@@ -36,7 +40,8 @@ class CommandLog:
     @contextmanager
     def section(self, heading: Callable[[], str]) -> Iterator["CommandLog"]:
         """Yield a log that is added to this one at the end, below a heading that is known only then."""
-        part = CommandLog(self._echo, 2 * self._half)
+        part = copy(self)  # with the same callbacks and limit
+        part._clear()
         try:
             yield part
         finally:

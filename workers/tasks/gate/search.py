@@ -163,8 +163,8 @@ def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
     ):
         return False
     # If all tests pass, a later step of the check fails, which the head may never have reached.
-    passed = (len(one.report.passed) for one in latest_failures(evidence.whole_runs(0)) if one.report)
-    return bool(run.report.failed) or (prefix == 1 and len(run.report.passed) >= max(passed))
+    on_head = (one.report.tests for one in latest_failures(evidence.whole_runs(0)) if one.report)
+    return bool(run.report.failed) or (prefix == 1 and run.report.tests >= max(on_head))
 
 
 def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:

@@ -5,7 +5,7 @@ import pytest
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.sandbox.causes import find_cause
 
-END = "\n# duration_ms 210.5\nnpm error A complete log is in: /home/x.log\nmake: *** [Makefile:2: test] Error 1\n"
+END = "\n# duration_ms 210.5\nnpm error Log: /home/x.log\nmake: *** [Makefile:2: test] Error 1\n"
 
 
 @pytest.mark.parametrize(

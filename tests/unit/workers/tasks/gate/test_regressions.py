@@ -7,7 +7,7 @@ from codeconvoy.workers.tasks.gate.regressions import find_regressions
 
 
 def report(results):
-    """`+a::x` has passed, `-a::x` has failed, `?a::x` was skipped, and `-a` is a module that does not load."""
+    """`+a::x` has passed, `-a::x` has failed, `?a::x` was skipped, and `-a` is a broken module."""
     tests = [(word[0], *word[1:].rpartition("::")[::2]) for word in results.split()]
     return JunitReport(
         *(frozenset(ReportedTest(*test, "pytest") for sign, *test in tests if sign == one) for one in "+-?")

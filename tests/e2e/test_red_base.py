@@ -28,7 +28,8 @@ def fleet(kafka, redis_url, prefix, tmp_path):
     agent.write_text(AGENT)
     agent.chmod(0o755)
     roles = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions = {{ argv = ["{agent}"] }}\n'
-    roles += f'[roles.careless]\nkind = "edit"\nprovider = "command"\noptions = {{ argv = {json.dumps(CARELESS)} }}'
+    roles += '[roles.careless]\nkind = "edit"\nprovider = "command"\n'
+    roles += f"options = {{ argv = {json.dumps(CARELESS)} }}"
     with Fleet(kafka, redis_url, prefix, tmp_path / "fleet", roles=roles) as fleet:
         fleet.share(*CORE, "script", "careless")
         yield fleet

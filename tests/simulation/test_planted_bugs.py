@@ -40,7 +40,7 @@ FOUND_AT: Mapping[str, int] = {
     "needs ignored": 28,
     "batch lands out of turn": 0,
     "green inside a batch": 0,
-    "blame without checking the head": 14,
+    "blame without checking the head": 0,
     "approval survives any merge": 2,
     "quorum of one": 2,
     "outputs lost": 1,

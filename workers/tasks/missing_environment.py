@@ -65,7 +65,11 @@ _LACKS: tuple[tuple[str, Lack], ...] = (
     (r"\b(?P<name>\w+): (?:parameter (?:null or )?not set|unbound variable)", _A_VARIABLE),
 )
 """Patterns for a line of output. The first row that matches any line counts."""
-_NO_FILE = re.compile(r"(?i)no such file|ENOENT|not found|does(?: not|n't) exist|(?:cannot|can't|could not) ")
+_NO_FILE = re.compile(
+    r"(?i)no such file|ENOENT|not ?found|does(?: not|n't) exist|(?:cannot|can't|could not) (?:find|open) "
+)
+_NOT_THE_FILE = re.compile(r"\bfrom .*|\S*(?:node_modules|site-packages)/\S*")
+"""The place of the error, and installed code: `prepare` may have made these."""
 _PATH = re.compile(r"[\w./@+-]*[./][\w./@+-]*\w")
 _NO_ERROR = re.compile(
     r"^(?:>|\d+ *\||[-+] |✓|✔|ok |# Subtest|=== RUN|--- PASS|(?:assert|raise|with|except|if|return)\b)"
@@ -87,7 +91,7 @@ def find_lack(output: str, is_ignored_file: Callable[[str], bool] = lambda path:
     """
     lines = _error_lines(output)
     for line in filter(_NO_FILE.search, lines):
-        if path := next(filter(is_ignored_file, _PATH.findall(line)), ""):
+        if path := next(filter(is_ignored_file, _PATH.findall(_NOT_THE_FILE.sub("", line))), ""):
             name = posixpath.basename(path)
             return Lack(f"the ignored file {name}", _FILE.format(name=name), shorten(line))
     for pattern, lack in _LACKS:

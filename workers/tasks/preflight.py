@@ -16,7 +16,13 @@ from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.tasks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
 from codeconvoy.workers.tasks.ignored_files import name_ignored_files
 from codeconvoy.workers.tasks.missing_environment import find_lack
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, cause_of, failure_of, output_of
+from codeconvoy.workers.tasks.snapshot_commands import (
+    SnapshotCommands,
+    cause_of,
+    failure_of,
+    failure_of_prepare,
+    output_of,
+)
 
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
@@ -57,7 +63,8 @@ async def run_preflight(
         if error.retryable:
             raise
         remedy = missing + remedy_for_prepare(prepare, error.reason)
-        reason = f"prepare failed: {error.reason}"
+        output, _, cause = failure_of_prepare(error).rpartition("\n\n")
+        reason = f"{cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
         return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
     found = await asyncio.to_thread(_judge, outcome, tree, commands.directory, prepare, check, seconds)
     remedy = missing + found.remedy if found.is_red else found.remedy

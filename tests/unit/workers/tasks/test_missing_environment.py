@@ -40,6 +40,8 @@ ERROR    shop:retry.py:9 Connection refused
         ("panic: SHOP_URL must be set", "the variable SHOP_URL"),
         ("Error: ENOENT: no such file or directory, open 'config/local.json'", "the ignored file local.json"),
         ("Error: ENOENT: no such file or directory, open 'config/other.json'", None),
+        ("Error: Cannot find module './cart' imported from config/local.json", None),
+        ("SyntaxError: cannot parse config/local.json", None),
         (PYTEST.format(error="TypeError: x"), None),
         (PYTEST.format(error="assert 'timeout' == 'Connection refused'"), None),
         ("ok 1 - retries on ECONNREFUSED\nnot ok 2 - adds", None),

@@ -86,7 +86,9 @@ def test_init_tries_what_it_has_detected_and_keeps_an_existing_file(convoy, web)
     [
         (("--check", "no-such-tool"), "CONVOY_SANDBOX_PATHS"),
         (("--check", "python3 -c \"import os; os.environ['SHOP_KEY']\""), "needs the variable SHOP_KEY"),
-        (("--check-report", "junit.xml"), "wrote no report 'web/junit.xml'"),
+        pytest.param(
+            ("--check-report", "junit.xml"), "wrote no report 'web/junit.xml'", marks=pytest.mark.node
+        ),
         (("--check-report", "../../junit.xml"), "leaves the repository"),
         (("--recheck", "true"), "Set check_report"),
         (("--agent", "codx"), "Did you mean codex?"),

@@ -163,4 +163,4 @@ def failure_of(outcome: CommandOutcome) -> str:
 def failure_of_prepare(error: AgentError) -> str:
     """Return the output of a failed `prepare`, with its cause as the last line."""
     output = re.split(r" has ended with status \d+: ", error.reason, maxsplit=1)[-1]
-    return with_cause(error.reason, f"prepare failed: {find_cause(output)}")
+    return with_cause(error.reason, f"prepare failed: {find_cause(output.strip() or error.reason)}")

@@ -134,6 +134,13 @@ def test_prepare_is_tried_without_a_check(tmp_path):
     assert "CONVOY_SANDBOX_PATHS" in result.remedy
 
 
+def test_the_reason_of_a_failed_prepare_begins_with_its_cause(tmp_path):
+    result = preflight(
+        tmp_path, "", prepare="echo resolving; echo error: no version; echo see the log; exit 1"
+    )
+    assert result.reason.startswith("prepare failed: error: no version\n")
+
+
 def test_a_missing_start_folder_is_named(tmp_path):
     with pytest.raises(BadInput, match="no folder 'web'"):
         preflight(tmp_path, "true", directory="web")

@@ -33,7 +33,7 @@ def preflight_of(job: JobState) -> Checked | None:
 def needs_confirmation(job: JobState) -> bool:
     """Return whether a job has ended after its preflight, so that its user can decide to go on unchecked."""
     found, asks = preflight_of(job), job.spec is not None and job.spec.human.confirms_unchecked
-    return asks and found is not None and found.checks_nothing
+    return asks and found is not None and found.executed and found.checks_nothing
 
 
 def _task_id(job: JobState) -> str:

@@ -748,6 +748,12 @@ components:
           - $ref: '#/components/schemas/PullRequestSpec'
           - type: 'null'
           default: null
+        protect:
+          description: Globs of the files that no agent may create, change or delete.
+          type: array
+          items:
+            type: string
+          default: []
       required:
       - repository
       additionalProperties: false

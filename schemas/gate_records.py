@@ -101,7 +101,7 @@ class CheckBegun(_Record, frozen=True, kw_only=True, tag_field="-type", tag="cod
     tasks: tuple[str, ...] = ()
     """The tasks whose proposals are stacked on the head, in order; empty: the head is checked alone."""
     is_recheck: bool = False
-    """Only tests that have failed are run."""
+    """The run decides no landing: it is limited to failed tests, or runs old tests on new code."""
     step: str = ""
     """An id that is shared by runs which start together. Runs of other steps are over."""
 

@@ -4,6 +4,7 @@ They mean what they mean in a `.gitignore`: `*.py` is every Python file, `docs/*
 in `docs`, `docs/**/*.py` also those below, `docs/` everything in it.
 """
 
+import posixpath
 import re
 from collections.abc import Sequence
 from contextlib import suppress
@@ -60,6 +61,27 @@ def matches(globs: Sequence[str], path: str) -> bool:
             if _compile(glob).match_file(path):
                 return True
     return False
+
+
+def may_match_below(globs: Sequence[str], folder: str) -> bool:
+    """Whether a glob names a folder, or leads through it. `*.py` matches anywhere, and names no folder."""
+    parents = {glob[:at] for glob in globs for at in range(1, len(glob)) if glob[at] == "/"}
+    anchored = [f"/{one.lstrip('/')}" for one in parents if not one.endswith("**")]
+    return matches(globs, f"{folder}/") or any(
+        matches([one], folder) and not matches([one], posixpath.dirname(folder)) for one in anchored
+    )
+
+
+def literal_glob(path: str) -> str:
+    """Return the glob that matches a path from the top of the repository, and all that is below it."""
+    return "/" + re.sub(r"[*?\[\\]| \Z", lambda found: f"[{re.escape(found[0])}]", path)
+
+
+def from_top(glob: str, folder: str) -> str:
+    """Return what a line of a folder's .gitignore would be in the one at the top."""
+    if not folder:
+        return glob
+    return f"{literal_glob(folder)}/{glob.lstrip('/') if '/' in glob.rstrip('/') else f'**/{glob}'}"
 
 
 @lru_cache(maxsize=1_000)

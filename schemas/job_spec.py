@@ -286,6 +286,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     find the change that broke them."""
     pull_request: PullRequestSpec | None = None
     """Push the branch when the job ends, and open or update the workspace's pull request."""
+    protect: tuple[str, ...] = ()
+    """Globs of the files that no agent may create, change or delete."""
 
     @property
     def round_seconds(self) -> int:

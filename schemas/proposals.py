@@ -11,6 +11,7 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
+from codeconvoy.schemas.findings import Finding
 from codeconvoy.schemas.gate_records import (
     CheckFailed,
     GateRecord,
@@ -120,6 +121,12 @@ class Terms(_Record, frozen=True, kw_only=True):
     """If the workspace has a gate, the proposal joins its queue instead of landing unchecked."""
     hold: bool = False
     """Edits don't land: they are held until the job accepts them."""
+    protect: tuple[str, ...] = ()
+    """Globs of the files that no edit may create, change or delete."""
+    has_failed_check: bool = False
+    """The check has failed before this proposal. If that weakens tests, it is sent back."""
+    was_questioned: bool = False
+    """The task was sent back for weakened tests already, and is not sent back for that again."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):
@@ -184,6 +191,10 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The ids of the author's task, in this job and in those that it continues. Their changes are its own."""
     keeps_own_lines: bool = False
     """The approval has survived a conflict only because the change still adds and removes the same lines."""
+    weakened: tuple[Finding, ...] = ()
+    """How the edits weaken tests or the check."""
+    reason: str = ""
+    """The author's reason for that, also for findings that only the gate will make."""
 
     @property
     def start(self) -> int:

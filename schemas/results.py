@@ -127,6 +127,8 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The chosen workspace; None if the job names its own."""
     has_gate: bool = False
     """The job's workspace has a gate."""
+    protected: tuple[str, ...] = ()
+    """Globs of the files to which protected links lead. They are protected too."""
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):

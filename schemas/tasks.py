@@ -146,6 +146,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The gate that a new workspace gets; None: no gate."""
     pull_request: PullRequestSpec | None = None
     """The job's `pull_request`, whose rights are checked now."""
+    protect: tuple[str, ...] = ()
+    """The job's `protect`, whose links are followed now."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):

@@ -11,9 +11,10 @@ from codeconvoy.orchestrator.board import text, urls
 from codeconvoy.orchestrator.board.visit import PageView
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds
+from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds, weakening_tasks
 from codeconvoy.orchestrator.jobs.spending import budget_line, cost_of
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.workers.redact import Redact
 
 
@@ -48,7 +49,7 @@ class Renderer:
                 text.short_duration,
                 text.terminal_text,
             ),
-            *(counted, dollars, budget_line, cost_of, elapsed_seconds),
+            *(counted, dollars, budget_line, cost_of, elapsed_seconds, weakening_tasks, describe_findings),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["can_act"] = not is_read_only

@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.cli.starting_point import (
 from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.jobs.job_file import check_reporting, problems, spec_of_goals
-from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults, render_defaults
+from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults, read_defaults, render_defaults
 from codeconvoy.orchestrator.project.kinds import detect_kinds
 from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.project.manifests import ProjectFiles, ProjectKind, Reporting
@@ -84,6 +84,7 @@ def init(
         recheck=recheck,
         budget=budget,
         parallel=parallel,
+        protect=_protected_by(path),
     )
     if not chosen.check:
         stderr().print(
@@ -98,6 +99,14 @@ def init(
         chosen = _try_commands(settings, tree, start.directory, chosen, without_report)
     _write(path, render_defaults(chosen))
     stdout().print('Next: convoy run "your first goal" "your second goal"')
+
+
+def _protected_by(path: Path) -> tuple[str, ...]:
+    """Return the `protect` of the file that is replaced: no option could bring it back."""
+    try:
+        return read_defaults(path).protect
+    except BadInput:  # there is no such file, or it is replaced because it is invalid
+        return ()
 
 
 def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:

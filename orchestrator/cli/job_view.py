@@ -38,11 +38,13 @@ from codeconvoy.orchestrator.jobs.job_results import (
     trouble_of,
     troubles_of,
     warnings_of,
+    weakening_tasks,
 )
 from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds as elapsed_seconds
 from codeconvoy.orchestrator.jobs.spending import budget_line as budget_line
 from codeconvoy.schemas.budget import NANO, dollars, has_cap
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.preflight import is_preflight, preflight_of
 from codeconvoy.schemas.job.state import (
@@ -167,6 +169,11 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "red_branch": job.published.red_branch if job.published else "",
         "pull_request": pull_request_of(job),
         "left_in_queue": [state.task.task_id for state in left_in_queue(job)],
+        "weakened": [
+            {"task_id": state.task.task_id, "kind": one.kind, "name": one.name, "reason": one.reason}
+            for state in weakening_tasks(job)
+            for one in state.weakened
+        ],
         "facts": job.facts,
     }
 
@@ -433,6 +440,9 @@ def summary(
         yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
     else:
         yield from _results(job)
+    for state in weakening_tasks(job):
+        yield "weakened", plain(f"by {subject_of(state.task)}")
+        yield from (("", plain(line)) for line in describe_findings(state.weakened))
     yield from gate_summary(job, gate)
     for state in job.tasks.values():
         if answer := answer_of(state):

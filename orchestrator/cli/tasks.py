@@ -44,6 +44,7 @@ from codeconvoy.orchestrator.jobs.spending import cost_of
 from codeconvoy.orchestrator.local.leases import has_fleet
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.workspace.state import GateState
@@ -250,10 +251,13 @@ def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None
                 **values,
                 "published": done.published,
                 "check_output": answer.check_output,
+                "weakened": answer.weakened,
             }
         )
     elif has_landed:
         stdout().print(plain(f"landed as change {answer.change}, {done.published}"), soft_wrap=True)
+        for line in describe_findings(answer.weakened):
+            stdout().print(plain(line), soft_wrap=True)
     else:
         stdout().print(plain(f"{answer.kind}: {answer.reason}"), soft_wrap=True)
         if answer.check_output:

@@ -55,7 +55,7 @@ def service_handler(parts: WorkerParts, role: str) -> TaskHandler:
         held=HeldProposals(parts.files, parts.records),
     )
     checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), parts.writer, parts.redact)
-    gate = Gate(parts.files, parts.records, checks, parts.gate_checks)
+    gate = Gate(parts.files, parts.records, checks, parts.gate_checks, snapshots)
     return parts.handler(GateTasks(gate, parts.workspaces, runner, parts.agent_id, outputs))
 
 

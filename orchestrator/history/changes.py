@@ -13,4 +13,4 @@ async def diff_of_change(files: FileReader, workspace: str, change: Change) -> s
     for number in (change.number - 1, change.number):
         versions = [await files.version(workspace, file.path, number) for file in change.files]
         sides.append(await files.fill(workspace, await files.workspaces.contents(workspace, versions)))
-    return (await asyncio.to_thread(compare_files, *sides)).diff
+    return (await asyncio.to_thread(compare_files, sides[0], sides[1])).diff

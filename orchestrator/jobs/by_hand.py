@@ -259,6 +259,7 @@ def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapp
             goal=opened.proposed.terms.goal,
             is_gated=opened.proposed.terms.is_gated,
             hold=needs_review,
+            protect=opened.proposed.terms.protect,
         ),
         approval=None,
         merge=None,

@@ -15,11 +15,13 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import LeftOut, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.votes import PERSON
+from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import SeenFile
@@ -122,13 +124,19 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
     if not draft.edits:
         raise BadInput("TASK", f"task {task.task_id} has left no edits", "Run it again with `convoy retry`")
+    if paths := protected_paths(task.terms.protect, ((edit.path, edit.result) for edit in draft.edits)):
+        reason = f"its edits change {first_names(paths, 10)}, which its job protects"
+        raise BadInput("TASK", reason, patch_hint(task.task_id))
     user, writer = user_name(), WorkerParts.of(fleet, _client()).writer
     proposed = msgspec.structs.replace(
         draft,
         reads=(),
         earlier=(),
         terms=Terms(
-            strategies=(Strategy.THREE_WAY,), goal=task.goal, is_gated=await has_gate(fleet, task.workspace)
+            strategies=(Strategy.THREE_WAY,),
+            goal=task.goal,
+            is_gated=await has_gate(fleet, task.workspace),
+            protect=task.terms.protect,
         ),
         result=Worked(overlaps=draft.result.overlaps if isinstance(draft.result, Worked) else ()),
         agent_id=user,

@@ -15,6 +15,7 @@ import msgspec
 from codeconvoy.orchestrator.jobs.accept_checks import accept_problems
 from codeconvoy.orchestrator.jobs.job_yaml import MAX_BYTES, did_you_mean, parse
 from codeconvoy.orchestrator.jobs.plans import planning_problems
+from codeconvoy.orchestrator.jobs.protect_checks import protect_problems
 from codeconvoy.orchestrator.jobs.pull_request_checks import pull_request_problems
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
@@ -179,6 +180,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from planning_problems(spec, roles)
     yield from _pipeline(spec, roles)
     yield from accept_problems(spec, roles)
+    yield from protect_problems(spec)
     yield from pull_request_problems(spec)
     yield from _strategies(spec)
     yield from _merge(spec, roles)

@@ -188,6 +188,16 @@ def files_changed(job: JobState) -> dict[str, set[str]]:
     return dict(sorted(found.items()))
 
 
+def weakening_tasks(job: JobState) -> list[TaskState]:
+    """Return the tasks that have weakened tests or the check, unless all their edits were taken back."""
+    taken_back = files_taken_back(job)
+    return [
+        state
+        for task_id, state in sorted(job.tasks.items(), key=lambda item: item[1].number)
+        if state.weakened and not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
+    ]
+
+
 def files_approved(job: JobState) -> tuple[int, int]:
     """How many of the changed files are approved, and how many there are."""
     changed = set().union(*files_changed(job).values())

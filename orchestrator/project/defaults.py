@@ -14,6 +14,7 @@ import msgspec
 
 from codeconvoy.orchestrator.jobs.job_yaml import did_you_mean
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
 
 FILE_NAME = "convoy.toml"
@@ -26,11 +27,12 @@ _MEANINGS = {
     "recheck": "The command that runs the tests in its arguments, to find the change that broke them.",
     "budget": "The most dollars that one job may cost; 0 means no limit.",
     "parallel": f"How many agents work at once, up to {MAX_PARALLEL}.",
+    "protect": "A list of globs, as in a .gitignore, of the files that no agent may change.",
 }
 
 
 class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The keys of convoy.toml. Each has an option of `convoy run` with the same name."""
+    """The keys of convoy.toml. Each but `protect` has an option of `convoy run` with the same name."""
 
     agent: str | tuple[str, ...] = ()
     prepare: str = ""
@@ -39,6 +41,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     recheck: str = ""
     budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
     parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
+    protect: tuple[str, ...] = ()
 
     @property
     def agents(self) -> tuple[str, ...]:
@@ -69,12 +72,15 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:
     """Read the nearest convoy.toml between a folder and the top of its repository, if there is one.
 
+    The globs of `protect` count from the file's folder, and are returned as from the top.
+
     Raises:
         BadInput: the file is invalid.
     """
     for folder in (here, *here.parents):
         if folder.is_relative_to(root) and os.path.lexists(path := folder / FILE_NAME):
-            return path, read_defaults(path)
+            defaults, below = read_defaults(path), "/".join(folder.relative_to(root).parts)
+            return path, defaults.overridden(protect=tuple(from_top(one, below) for one in defaults.protect))
     return None, JobDefaults()
 
 
@@ -101,6 +107,7 @@ def read_defaults(path: Path) -> JobDefaults:
             raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {_MEANINGS[key]}") from error
         if isinstance(value, str) and "\0" in value:
             raise BadInput(str(path), f"{key} contains a NUL character", remedy)
+    compile_globs(values.get("protect", ()), f"{path}: protect")
     return msgspec.convert(values, JobDefaults)
 
 

@@ -122,4 +122,5 @@ def job_of_goals(
         parallel=chosen.parallel,
         check_report=chosen.check_report,
         recheck=chosen.recheck,
+        protect=chosen.protect,
     )

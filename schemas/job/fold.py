@@ -35,6 +35,7 @@ from codeconvoy.schemas.job.state import Happening, JobState, TaskState, TaskSta
 from codeconvoy.schemas.job.step import Command, Step, more, strategies_for
 from codeconvoy.schemas.job.talk import deliver_messages, give_up_questions, on_asked
 from codeconvoy.schemas.job.task_commands import on_command
+from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import (
     CallBegun,
@@ -166,8 +167,8 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
         on_asked(step, state, fact.result)
     elif has_landed:
         _on_landed(step, state, fact)
-    elif answer.check_output:
-        _on_check_failed(step, state, answer)
+    elif answer.check_output or answer.weakened:
+        (_on_weakened if answer.weakened else _on_check_failed)(step, state, answer)
     elif answer.kind is AnswerKind.HELD:
         for strategy in filter(None, (state.strategy, state.merge.merge.strategy if state.merge else None)):
             _count_strategy(step, strategy, is_resolved=True)
@@ -227,6 +228,8 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     if isinstance(result, Worked) and result.overlaps:
         overlaps = tuple(dict.fromkeys(state.overlaps + result.overlaps))
         state = msgspec.structs.replace(state, overlaps=overlaps)
+    if weakened := fact.answer.weakened:
+        state = msgspec.structs.replace(state, weakened=tuple(dict.fromkeys(state.weakened + weakened)))
     if state.task.terms.is_gated and (changed or state.queued is not None):
         step.change(is_publish_due=True)
         step.count(conflicts=fact.merged_by is not None and state.merge is None)  # the gate has merged it
@@ -290,11 +293,19 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     step.count(failed_checks=1)
     feedback = check_feedback(answer, is_final=not step.can_retry(state))
     if step.can_retry(state):
-        step.send_again(state, feedback)
+        step.send_again(after_failed_check(state), feedback)
     elif state.strategy is Strategy.HUMAN and step.job.ends_as is None:
         step.ask_person(state, feedback)
     else:
         _fail(step, state, feedback)
+
+
+def _on_weakened(step: Step, state: TaskState, answer: Answer) -> None:
+    """Have the author restore the tests that it has weakened, or give its reason."""
+    if step.can_retry(state := questioned(state)):
+        step.send_again(state, weakening_feedback(answer))
+    else:
+        _fail(step, state, answer.reason)
 
 
 def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:

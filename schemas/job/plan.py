@@ -73,6 +73,7 @@ def _import(
         check=spec.check,
         files=files,
         exclude=spec.exclude,
+        protect=spec.protect,
         paths=paths,
         test_directory=spec.test_directory if tests else "",
         chooses_workspace=chooses_workspace,

@@ -205,6 +205,7 @@ class Step:
             budget=spec.budget,
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
+            protect=(*spec.protect, *(self.job.imported.protected if self.job.imported else ())),
         )
         task = Task(
             task_id=task_id,
@@ -256,7 +257,9 @@ class Step:
         """Dispatch the next round of a task for its new messages."""
         if state.status is not TaskStatus.FAILED:  # the agent has dealt with all earlier feedback
             work = msgspec.structs.replace(state.task.work, feedback=())
-            state = msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, work=work))
+            terms = msgspec.structs.replace(state.task.terms, has_failed_check=False, was_questioned=False)
+            task = msgspec.structs.replace(state.task, work=work, terms=terms)
+            state = msgspec.structs.replace(state, task=task)
         state = self._next_round(state, None)
         self.move(state, Happening.AGAIN, merge=None, strategy=None, result=None, reason="", troubles=())
         self.commands.append(Dispatch(state.task))

@@ -4,7 +4,8 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
 
 1. A round that was answered gets the same answer again. Of a closed job nothing lands: its rounds are void,
    but for the results of its check and of its publishing.
-2. `Void` ends a round. What is unsafe or too large is refused.
+2. `Void` ends a round. What is unsafe, too large or protected is refused. A proposal that weakens tests
+   after a failed check is sent back, once for each task.
 3. With strong consistency, a proposal is sent back if a file that its author had read has changed since.
 4. A proposal lands whole, as the next change, if every file that it edits holds what its author found there,
    or already what the author made of it. If its job has yet to accept it, it is held instead.
@@ -23,7 +24,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Tried
-from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, first_names, last_lines
 from codeconvoy.schemas.gate_records import Basis, CheckFailed, GateRecord
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.persistent_map import Draft
@@ -46,6 +47,7 @@ from codeconvoy.schemas.workspace import gate
 from codeconvoy.schemas.workspace.holding import must_hold
 from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, folded, levels
 from codeconvoy.schemas.workspace.proposal_checks import check_proposal
+from codeconvoy.schemas.workspace.protection import check_protected, must_explain
 from codeconvoy.schemas.workspace.state import (
     NO_FILE,
     Base,
@@ -239,8 +241,11 @@ def _on_proposed(
 ) -> tuple[Workspace, Verdict]:
     try:
         check_proposal(proposed, workspace)
+        check_protected(proposed)
         if proposed.extends is not None:  # conflicts are left to the author's task
             return _hold(workspace, record, known, offset)
+        if must_explain(proposed):
+            return _question(workspace, record, known, proposed)
         stale = _stale_reads(workspace, proposed)
         is_judgement = isinstance(proposed.result, Reviewed | Tested)
         if stale and (is_judgement or proposed.terms.consistency is Consistency.STRONG):
@@ -254,6 +259,15 @@ def _on_proposed(
         return _on_conflict(workspace, record, known, proposed, offset)
     except BadInput as bad:
         return _settle(workspace, record, known, _answer(workspace, AnswerKind.REFUSED, str(bad)))
+
+
+def _question(
+    workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed
+) -> tuple[Workspace, Verdict]:
+    names = first_names([finding.name for finding in proposed.weakened], 5)
+    answer = _answer(workspace, AnswerKind.SENT_BACK, f"the check failed, and the change now weakens {names}")
+    merged = msgspec.structs.replace(known, conflict=None)
+    return _settle(workspace, record, merged, msgspec.structs.replace(answer, weakened=proposed.weakened))
 
 
 def _hold(
@@ -371,7 +385,8 @@ def _land(
         published=_latest_publication(workspace, proposed),
         gate=gate.after_landing(workspace.gate, proposed.stamp, number) if proposed.stamp else workspace.gate,
     )
-    answer = Answer(kind=AnswerKind.LANDED, change=number, stale=_stale_reads(workspace, proposed))
+    stale, weakened = _stale_reads(workspace, proposed), proposed.weakened if changed else ()
+    answer = Answer(kind=AnswerKind.LANDED, change=number, stale=stale, weakened=weakened)
     settled, verdict = _settle(landed, record, known, answer)
     return settled, verdict._replace(changed=changed)
 

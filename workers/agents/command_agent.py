@@ -218,7 +218,8 @@ def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> byt
     `intents`. `former` is what the task proposed in an earlier round (or null): `has_landed`, `summary`,
     `files` as they were proposed, and `moved`, what others have changed since, by path. A file is `path`,
     `executable`, `content` (its text; null: absent), and if it is not plain UTF-8 also `encoding` and
-    `content_base64` (its bytes). `diff` is the whole change under `accept` (else null).
+    `content_base64` (its bytes). `diff` is the whole change under `accept` (else null), and `weakened`
+    lists the tests and parts of the check that it weakens.
     """
     task = context.task
     work = task.work
@@ -246,6 +247,7 @@ def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> byt
         "regions": _regions(context.merge.partial) if context.merge else [],
         "intents": context.merge.intents if context.merge else [],
         "diff": context.change.diff if context.change else None,
+        "weakened": context.change.weakened if context.change else (),
     }
     return msgspec.json.encode(document)
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.budget import dollars, has_cap
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.voting import ballots_of
 from codeconvoy.schemas.job_facts import JobStatus
@@ -17,8 +18,9 @@ from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.projection.task_records import task_ids
 
 MAX_LIST_CHARS = 15_000
-"""The length of the goals, and of the reviews. GitHub takes 65,536 characters for the whole text."""
+"""The length of each list. GitHub takes 65,536 characters for the whole text."""
 _LINE_CHARS = 300
+_FINDING_CHARS = 600
 _TITLE_CHARS = 100
 _OUTPUT_CHARS = 3_000
 
@@ -67,7 +69,7 @@ class WorkspaceReport:
             "goals": f"### Goals\n\n{_listed(self._goal_lines())}",
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
             "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
-            "check": f"### Check\n\n{self._check()}",
+            "check": f"### Check\n\n{self._check()}{self._weakened()}",
             "cost": f"### Cost\n\n{self._cost()}",
         }
 
@@ -138,6 +140,16 @@ class WorkspaceReport:
                 return "\n\n".join(parts)
         has_check = any(_spec_of(job).check for job in self.jobs)
         return "The job ended before its last check." if has_check else "No check is set."
+
+    def _weakened(self) -> str:
+        """Name the weakened tests right below the check's result, which they qualify."""
+        states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
+        lines = [
+            f"- {inline(line, _FINDING_CHARS)}"
+            for state in states
+            for line in describe_findings(state.weakened)
+        ]
+        return f"\n\n**The work weakens tests or the check:**\n\n{_listed(lines)}" if lines else ""
 
     def _cost(self) -> str:
         exact = [job for job in self.jobs if has_cap(_spec_of(job).budget)]

@@ -217,6 +217,7 @@ def _message(workspace: str, change: Change) -> str:
         ),
         body,
         [_address_of(reviewer) for reviewer in change.reviewed_by],
+        change.weakened,
     )
 
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 import pygit2
 
+from codeconvoy.schemas.findings import Finding
 from codeconvoy.schemas.ids import sha256
 
 EMAIL_DOMAIN = "codeconvoy.invalid"
@@ -29,6 +30,8 @@ _MISREAD = re.compile(r"(?im)^(?=Convoy-[a-z-]+\s*:|---(?:\s|$))")
 _REVIEWED = re.compile(r"(?im)^(?=Reviewed-by\s*:)")
 _TRAILER = re.compile(r"[A-Za-z0-9-]+: .+")
 _DIGEST = "Convoy-Digest"
+_WEAKENED = "Convoy-Weakened"
+"""The only trailer that a commit may have more than once."""
 _KEYS = {
     "workspace": "Convoy-Workspace",
     "change": "Convoy-Change",
@@ -63,13 +66,22 @@ def one_line(text: str, limit: int) -> str:
     return line if len(line) <= limit else line[: limit - 1].rstrip() + "…"
 
 
-def message(subject: str, trailers: Trailers, body: str = "", reviewers: Sequence[str] = ()) -> str:
+def message(
+    subject: str,
+    trailers: Trailers,
+    body: str = "",
+    reviewers: Sequence[str] = (),
+    weakened: Sequence[Finding] = (),
+) -> str:
     """The whole message of a commit. Trailers at the end of the body, such as a sign-off, stay trailers."""
     values = ((key, one_line(str(getattr(trailers, name)), 1_000)) for name, key in _KEYS.items())
     lines = [f"Reviewed-by: {reviewer}" for reviewer in reviewers]
     if reviewers:  # an author can't add to them
         body = _REVIEWED.sub("> ", _CONTROL.sub("", body))
     lines += [f"{key}: {value}" for key, value in values if value]
+    lines += [f"{_WEAKENED}: {one_line(str(finding), 1_000)}" for finding in weakened]
+    reasons = dict.fromkeys(finding.reason for finding in weakened if finding.reason)
+    lines += [f"{_WEAKENED}-Reason: {one_line(reason, 1_000)}" for reason in reasons]
     if body := _MISREAD.sub("> ", _CONTROL.sub("", body)).lstrip("\n").rstrip():
         ends_in_trailers = all(map(_TRAILER.fullmatch, body.rpartition("\n\n")[2].split("\n")))
         lines.insert(0, body if ends_in_trailers else f"{body}\n")
@@ -92,6 +104,7 @@ def parse(text: str) -> Trailers | None:
     """
     paragraph = text.rstrip().rpartition("\n\n")[2]
     found = [(match[1], match[2]) for line in paragraph.split("\n") if (match := _LINE.match(line))]
+    found = [(key, value) for key, value in found if not key.startswith(_WEAKENED)]
     values = dict(found)
     change = values.get(_KEYS["change"], "")
     if len(values) < len(found) or not change.isdecimal() or text.count(f"\n{_KEYS['change']}: ") > 1:

@@ -142,6 +142,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         commit=proposed.commit,
         taken_from=proposed.taken_from,
         rules=proposed.rules,
+        weakened=proposed.weakened,
         merged_by=proposed.merge.strategy if proposed.merge else merged_earlier,
         files=verdict.changed,
         message=proposed.message,

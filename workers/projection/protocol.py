@@ -12,6 +12,7 @@ import msgspec
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
+from codeconvoy.schemas.findings import Finding
 from codeconvoy.schemas.gate_records import Stamp
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.messages import UserMessage
@@ -77,6 +78,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The rules that a structural merge has used."""
     began: int = UNKNOWN_START
     """The snapshot that its author's work began with."""
+    weakened: tuple[Finding, ...] = ()
+    """How the change weakens tests or the check."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ files (`restart`).
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import msgspec
 from typing_extensions import override
@@ -29,8 +30,9 @@ from codeconvoy.workers.tasks.agent_proposals import proposal_of, propose
 from codeconvoy.workers.tasks.concurrent_work import read_earlier_start, record_rework
 from codeconvoy.workers.tasks.held_context import held_context
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, with_tests
-from codeconvoy.workers.tasks.run_while import run_while
-from codeconvoy.workers.tasks.task_handler import Executor, is_awaited
+from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_while
+from codeconvoy.workers.tasks.task_handler import STORE_SECONDS, Executor, is_awaited
+from codeconvoy.workers.tasks.weakening import judge_answer
 
 MAX_RESTARTS = 2
 """Of one task's agent, whatever changes: then it goes on, so that it ends."""
@@ -88,9 +90,8 @@ class AgentTasks(Executor):
             if answer is not None:
                 if context.former is not None and not context.former.has_landed:
                     self._calls.wasted(task.role, context.former.tokens)
-                return await self._with_rework(
-                    task, propose(context, answer, self._agent_id, clock() - began)
-                )
+                proposed = propose(context, answer, self._agent_id, clock() - began)
+                return await self._with_rework(task, await self._judged(context, proposed))
             self._calls.wasted(task.role, spent.used)
         raise AssertionError("the last try is not begun again")
 
@@ -98,6 +99,14 @@ class AgentTasks(Executor):
         """Record what a repeated edit undoes of the changes that its context has shown as diffs."""
         start = await read_earlier_start(self._contexts.records, task) if proposed.edits else None
         return proposed if start is None else await record_rework(self._contexts.files, task, proposed, start)
+
+    async def _judged(self, context: Context, proposed: Proposed) -> Proposed:
+        if not proposed.edits:
+            return proposed
+        # If this failed, the agent's finished work would be paid for again.
+        read = partial(self._contexts.files.workspaces.view, context.task.workspace)
+        view = await retry_while_unavailable(read, STORE_SECONDS, "reading the workspace's check")
+        return await judge_answer(context, proposed, view.base.check if view else "")
 
     async def _work_on_held(self, task: Task, held: HeldProposal) -> Proposed:
         """Review a held proposal, or add tests to it. It never changes, so no file is watched."""

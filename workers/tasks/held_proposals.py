@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Mode, Usage
+from codeconvoy.schemas.findings import Finding
 from codeconvoy.schemas.proposals import NOT_QUEUED, Edit, Proposed
 from codeconvoy.schemas.tasks import ReleaseWork, Task
 from codeconvoy.schemas.votes import HeldProposal
@@ -51,7 +52,8 @@ class HeldProposals:
 
     async def change_of(self, workspace: str, proposed: Proposed) -> WholeChange:
         """Return a proposal as its tester and reviewers see it."""
-        return await asyncio.to_thread(compare_files, *await self._versions(workspace, proposed))
+        before, after = await self._versions(workspace, proposed)
+        return await asyncio.to_thread(compare_files, before, after, proposed.weakened)
 
     async def _versions(
         self, workspace: str, proposed: Proposed
@@ -90,7 +92,7 @@ class HeldProposals:
             proposed = replace(reworked, keeps_own_lines=True)
         return replace(
             proposed,
-            terms=replace(task.terms, hold=False),
+            terms=replace(task.terms, hold=False, has_failed_check=proposed.terms.has_failed_check),
             merge=None,
             extends=None,
             approval=replace(approval, merged_by=proposed.merge.strategy if proposed.merge else None),
@@ -116,7 +118,9 @@ async def change_of_file(files: FileReader, task: Task, since: int, until: int) 
     return await asyncio.to_thread(compare_files, [before], [after])
 
 
-def compare_files(before: Sequence[SeenFile], after: Sequence[SeenFile]) -> WholeChange:
+def compare_files(
+    before: Sequence[SeenFile], after: Sequence[SeenFile], weakened: tuple[Finding, ...] = ()
+) -> WholeChange:
     """Compare two versions of the same files."""
     with object_store() as store:
         for file in (*before, *after):
@@ -126,7 +130,9 @@ def compare_files(before: Sequence[SeenFile], after: Sequence[SeenFile]) -> Whol
             store.tree({one.path: one.entry for one in side if one.entry}) for side in (before, after)
         )
         diff = store.patch(old, new, with_binary=False)
-    return WholeChange(tuple(before), tuple(after), diff.decode(errors="replace").replace("\0", "\\0"))
+    return WholeChange(
+        tuple(before), tuple(after), diff.decode(errors="replace").replace("\0", "\\0"), weakened
+    )
 
 
 def with_tests(

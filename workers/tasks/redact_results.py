@@ -11,7 +11,7 @@ from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000
 """Of a text; longer ones are cut."""
-_WORDS = ("question", "summary", "message", "reason", "remedy", "detail", "comments")
+_WORDS = ("question", "summary", "message", "reason", "remedy", "detail", "comments", "name")
 """Fields that hold an agent's or a program's own words."""
 
 S = TypeVar("S", bound=msgspec.Struct)
@@ -20,7 +20,9 @@ S = TypeVar("S", bound=msgspec.Struct)
 def redact_payload(payload: ProposalPayload, redact: Redact) -> ProposalPayload:
     """The payload without secrets in its summary, reason and result."""
     if isinstance(payload, Proposed):
-        payload = msgspec.structs.replace(payload, result=_redact_result(payload.result, redact))
+        weakened = tuple(_redact_words(finding, redact) for finding in payload.weakened)
+        result = _redact_result(payload.result, redact)
+        payload = msgspec.structs.replace(payload, result=result, weakened=weakened)
     elif isinstance(payload, Void) and payload.refusal is not None:
         payload = msgspec.structs.replace(payload, refusal=_redact_words(payload.refusal, redact))
     return _redact_words(payload, redact) if isinstance(payload, Proposed | Void | Unmerged) else payload

@@ -7,6 +7,7 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.globs import compile_globs, matches
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
 from codeconvoy.workers.agents.coding.turn import Ended
@@ -51,6 +52,8 @@ def objection_to(
     if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
         return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
+    if protected := protected_edits(task, made):
+        return protected
     if outside := outside_of(task, paths):
         return Objection(f"it edits {messages.listed(outside)}", messages.outside_message(outside, task))
     if excess := _excess(made):
@@ -73,6 +76,15 @@ def objection_to(
         )
         return Objection(reason, messages.no_change_message())
     return None
+
+
+def protected_edits(task: Task, made: Collected) -> Objection | None:
+    """Edits of files that the job protects."""
+    if not (paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in made.edits))):
+        return None
+    named = messages.listed(paths)
+    reason = f"it changes protected files: {_brief(named, len(paths))}"
+    return Objection(reason, messages.protected_message(named), is_final=True)
 
 
 def unapplied_work(files: Sequence[LeftOut]) -> Objection:

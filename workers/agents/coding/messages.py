@@ -3,9 +3,11 @@
 from collections.abc import Mapping, Sequence
 
 from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.resolution.lock_files import REGENERATE, is_lock_file
 
 NOTHING_TO_DO = "NOTHING TO DO"
@@ -32,7 +34,7 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 
 def first_message(task: Task, instructions: str) -> str:
     """The task, as the agent is given it."""
-    parts = [instructions, task.goal, _scope(task)]
+    parts = [instructions, task.goal, _scope(task), protection_notice(task)]
     if task.directory:
         parts.append(
             f"You start in the folder {task.directory} of the repository, where the task was given. "
@@ -44,11 +46,18 @@ def first_message(task: Task, instructions: str) -> str:
         "need, and leave no files that don't belong to the project. Files that git ignores are not taken, "
         "unless you add them with `git add --force`. Your edits become one commit; if you commit them, it "
         "gets your message.\n"
+        f"{KEEP_TESTS} If the task itself needs such an edit, end with a line that begins with '{REASON}:'.\n"
         f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
         "user gets that whole message.\n"
         f"If the task needs no change, end with a line that says {NOTHING_TO_DO}, and why."
     )
     return "\n\n".join(filter(None, parts))
+
+
+def protection_notice(task: Task) -> str:
+    """Name the files that the job protects; empty if there are none."""
+    globs = task.terms.protect
+    return f"Don't create, change or delete files that match {listed(globs)}." if globs else ""
 
 
 def _scope(task: Task) -> str:
@@ -160,6 +169,14 @@ def denied_message(denied: Sequence[str]) -> str:
 def outside_message(paths: Sequence[str], task: Task) -> str:
     """Edits outside of the task's files."""
     return f"The task does not allow to change {listed(paths)}. {_scope(task)} Take these edits back."
+
+
+def protected_message(named: str) -> str:
+    """Ask the agent to take back its edits of protected files."""
+    return (
+        f"The user has protected these paths, so no change of them can land: {named}. Put them back as they "
+        "were, and do the task without changing them."
+    )
 
 
 def flaws_message(flaws: Sequence[str]) -> str:

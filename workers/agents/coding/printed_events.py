@@ -11,6 +11,7 @@ import msgspec
 from jmespath.exceptions import JMESPathTypeError
 from jmespath.parser import ParsedResult
 
+from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.results import MAX_ANSWER_CHARS
 from codeconvoy.workers.agents.coding.messages import ANSWER, NOTHING_TO_DO, QUESTION
 from codeconvoy.workers.llm.prompt_store import EntryKind
@@ -93,7 +94,7 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
         elif _ANSWER_MARK.match(text):
             answer = _limited(text)
         # Only capitals count, as in the prompt: commands may print the same words in small letters.
-        summary = _limited(text) if NOTHING_TO_DO in text else before.summary
+        summary = _limited(text) if NOTHING_TO_DO in text or f"{REASON}:" in text else before.summary
         if _QUESTION_MARK.match(before.summary):
             summary = _limited(f"{before.summary}\n{text}")
         elif _QUESTION_MARK.match(text) and not answer:

@@ -3,9 +3,15 @@
 from collections.abc import Sequence
 
 from codeconvoy.schemas.tasks import ReviewWork, Task
-from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed
+from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed, protection_notice
 from codeconvoy.workers.agents.contract import WholeChange
-from codeconvoy.workers.agents.prompt_parts import DATA_NOTICE, arbitration_parts, discussion_parts, fenced
+from codeconvoy.workers.agents.prompt_parts import (
+    DATA_NOTICE,
+    arbitration_parts,
+    discussion_parts,
+    fenced,
+    weakening_parts,
+)
 
 DIFF_FILE, VOTES_FILE = "convoy-change.diff", "convoy-reviews.txt"
 DISCUSSION_FILE = "convoy-earlier-reviews.txt"
@@ -23,6 +29,7 @@ def review_message(task: Task, instructions: str, change: WholeChange, vote_path
         f"Review a change that another agent has made. Your role is {task.role}. Look above all for: "
         f"{work.lens}. Reject the change only for faults that should stop a merge, not for matters of taste.",
         *_change_parts(task, change),
+        *weakening_parts(change.weakened),
     ]
     if work.earlier_votes:
         request, votes = discussion_parts(work)
@@ -50,6 +57,7 @@ def tester_message(
         "leave the fault: the author will correct it.",
         *_change_parts(task, change),
         f"This command must run your tests: {check}" if check else "",
+        protection_notice(task),
         f"Add or edit only files that match {listed(writes)}. If the change needs no further test, end with "
         f"a line that says {NOTHING_TO_DO}, and why.",
     )

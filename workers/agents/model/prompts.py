@@ -19,7 +19,14 @@ from codeconvoy.workers.agents.model.prompt_room import Fitting, map_part, other
 from codeconvoy.workers.agents.model.region_format import how as regions_how
 from codeconvoy.workers.agents.model.region_format import merged_charset, shown
 from codeconvoy.workers.agents.model.rework import Earlier, again_parts, earlier
-from codeconvoy.workers.agents.prompt_parts import DATA_NOTICE, arbitration_parts, discussion_parts, fenced
+from codeconvoy.workers.agents.prompt_parts import (
+    DATA_NOTICE,
+    KEEP_TESTS,
+    arbitration_parts,
+    discussion_parts,
+    fenced,
+    weakening_parts,
+)
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import Message
@@ -28,6 +35,7 @@ from codeconvoy.workers.resolution.regions import PartialMerge, Region
 from codeconvoy.workers.resolution.regions import lines as byte_lines
 from codeconvoy.workers.source_code import tokens
 from codeconvoy.workers.source_code.charset import Charset
+from codeconvoy.workers.weakening.source_tests import belongs_to_tests
 
 MAX_PROMPT_CHARS = 400_000
 """Default for everything that a prompt holds, about 100,000 tokens."""
@@ -200,6 +208,7 @@ def _edit(context: Context, work: EditWork) -> list[str]:
     also = [version for version in context.others if version.path in work.also]
     return [
         f"You may write only: {', '.join(writable(context))}.",
+        *([KEEP_TESTS] if any(map(belongs_to_tests, writable(context))) else []),
         file_part("The file to edit", context.file),
         *(file_part("Another file that you may edit", version) for version in also),
         *feedback_parts("An earlier answer to this task was not accepted, because:", work.feedback),
@@ -216,6 +225,7 @@ def _review(context: Context, work: ReviewWork) -> list[str]:
             f"Look above all for: {work.lens}.",
             fenced("The change under review", context.change.diff),
             *discussion,
+            *weakening_parts(context.change.weakened),
             *arbitration,
         ]
     return [

@@ -41,6 +41,7 @@ from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.coding.drafts import collect_unfinished, load_draft, storing_draft
 from codeconvoy.workers.tasks.coding.others_work import OthersWork, Reconciled, purpose_of
 from codeconvoy.workers.tasks.coding.runs import AgentRuns, Tools
+from codeconvoy.workers.tasks.coding.weakening_notes import WeakeningNotes
 from codeconvoy.workers.tasks.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
@@ -119,6 +120,7 @@ class EditRound:
         self._earlier_message = ""
         """The commit message of the continued draft."""
         self._knows_red_head = False
+        self._weakening = WeakeningNotes(run)
         follow_ups = (one.text for one in reversed(self.task.messages) if one.is_follow_up)
         self._goal = next(follow_ups, self.task.goal)
         """The commit message if the agent commits nothing."""
@@ -162,6 +164,7 @@ class EditRound:
             if self._may_ask:
                 return Asked(question=question, delivered=self.run.inbox.delivered)
             return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
+        self._weakening.end_turn(ended.progress)
         reconcile = partial(self.others.reconcile, await self.checkout.collect())
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
         objection = await self._find_fault(ended, reconciled)
@@ -181,6 +184,7 @@ class EditRound:
         objection = await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made)
         if objection is None and (output := await self._check.failure(self.checkout.tree, made.edits)):
             objection = failed_check(self._check.command, output)
+            self._weakening.has_failed_check = True
         return objection
 
     async def _follow_workspace(self, made: Collected) -> str:
@@ -271,6 +275,7 @@ class EditRound:
         has_commit = any(change.task_id in own for change in changes)
         if not (has_commit or any(one.is_follow_up for one in inbox.unread)):
             self._earlier_message = draft.message
+            self._weakening.continue_draft(draft)
         elif inbox.unread:  # the goal is the subject of a commit already
             self._goal = inbox.unread[0].text
         for change in changes:
@@ -290,6 +295,7 @@ class EditRound:
         proposed = proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
         said = (self.run.summary or self.run.answer) if messages.last_feedback(self.task) else ""
         result = msgspec.structs.replace(proposed.result, delivered=self.run.inbox.delivered, reply=said)
+        proposed = await self._weakening.add_to(proposed, made.edits, self._check.command)
         return self.others.record(msgspec.structs.replace(proposed, result=result), reconciled)
 
     async def _offset_of_base(self, change: FileChange) -> int:

@@ -14,6 +14,7 @@ from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.coding import review_messages
 from codeconvoy.workers.agents.coding.answer_file import AnswerFile
+from codeconvoy.workers.agents.coding.judgement import protected_edits
 from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed, no_change_message
 from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
@@ -90,6 +91,8 @@ async def _judge_tests(
     run: AgentRun, given: Collected, writes: Sequence[str], ended: Ended
 ) -> Sequence[FileChange] | Objection:
     made = await run.checkout.collect()
+    if protected := protected_edits(run.task, made):
+        return protected
     edited = _differences(given, made)
     tests = {one.path: one for one in made.edits if one.after is not None and matches(writes, one.path)}
     if others := [path for path in edited if path not in tests]:

@@ -1,6 +1,7 @@
 """Runs a workspace's check on a prefix of a stack, in a sandbox."""
 
 import asyncio
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -42,6 +43,8 @@ class CheckRequest:
     """Receives the whole output."""
     arguments: tuple[str, ...] = ()
     """The arguments that select `tests`. Without them, the whole check runs in place of `recheck`."""
+    unedited: tuple[str, ...] = ()
+    """Files that stay as they are on the head, so that old tests run on the new code."""
 
 
 class Checker(Protocol):
@@ -67,7 +70,7 @@ class SandboxChecker(Checker):
 
     @override
     async def run(self, request: CheckRequest) -> CheckRun:
-        if self.outputs is None or not request.prefix:
+        if self.outputs is None or not request.prefix or request.unedited:
             return await self._run(request)
         head, last = request.stack.head, request.stack.items[request.prefix - 1].entry
         queued = Queued(task_id=last.task_id, round=last.round, proposal=last.proposal)
@@ -82,7 +85,7 @@ class SandboxChecker(Checker):
         assert settings is not None, "only a workspace with a gate has a stack"
         command = settings.recheck if request.arguments else head.base.check
         below = await self.snapshots.read(head.name, head.changes)
-        tree = await asyncio.to_thread(_with_prefix, below, request.stack, request.prefix)
+        tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
         commands = SnapshotCommands(self.preparations, settings.directory, request.log or CommandLog())
         try:
             ended = await commands.run(
@@ -117,13 +120,18 @@ def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:
     return {path.split("/", level)[-1] for path in tree.files for level in range(path.count("/") + 1)}
 
 
-def _with_prefix(tree: SnapshotTree, stack: Stack, prefix: int) -> SnapshotTree:
+def with_prefix(
+    tree: SnapshotTree, stack: Stack, prefix: int, unedited: Collection[str] = ()
+) -> SnapshotTree:
+    """Return the head's tree with the edits of a prefix, except those of some files."""
+
     def content(blob: str) -> bytes:
         return stack.blobs[blob] if blob in stack.blobs else tree.contents.read(blob)
 
     edits = (
         FileChange(path, tree.files.get(path), after, content(after.blob) if after else None)
         for path, after in stack.edited(prefix).items()
+        if path not in unedited
     )
     return with_edits(tree, edits)
 

@@ -8,19 +8,22 @@ import asyncio
 import math
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.gate_records import CheckFailed, CheckOutcome, GateSettings, HeadChecked
+from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.gate import after_check
+from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.sandbox.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.gate.inspection import Inspection
 from codeconvoy.workers.tasks.gate.memory import CheckMemory
 from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.gate.search import (
@@ -45,8 +48,16 @@ MAX_REMEMBERED = 64
 class Gate:
     """Serves the gates of the workspaces that are assigned to one runner."""
 
-    def __init__(self, files: FileReader, records: Records, checks: RecordedChecks, width: int = 1) -> None:
-        """`width` is the number of checks that run at once for one workspace."""
+    def __init__(
+        self,
+        files: FileReader,
+        records: Records,
+        checks: RecordedChecks,
+        width: int = 1,
+        snapshots: Snapshots | None = None,
+    ) -> None:
+        """`width` checks run at once for one workspace. Only with `snapshots` are weakened tests found."""
+        self._snapshots = snapshots
         self._files, self._records, self._checks, self._width = files, records, checks, width
         self._workspaces, self._writer = files.workspaces, checks.writer
         self._memories: dict[str, CheckMemory] = {}
@@ -127,8 +138,7 @@ class Gate:
                 head = replace(head, gate=after_check(head.gate, head.changes, has_passed=is_green))
             match next_move(evidence):
                 case LandBatch(size=size, basis=basis):
-                    if await self._is_current(stack, size):
-                        await self._write(stack.batch(size, basis))
+                    await self._land(stack, memory, size, basis)
                     return
                 case BlameFirst() as blame:
                     await self._reject_first(stack, blame)
@@ -137,6 +147,15 @@ class Gate:
                 case RunChecks() as move:
                     if not await self._run_while_current(stack, memory, move):
                         return
+
+    async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
+        """Land a batch, unless a proposal has to go back first because it weakens tests."""
+        records, is_current = stack.batch(size, basis), partial(self._is_current, stack, size)
+        if self._snapshots is not None:
+            inspection = Inspection(self._snapshots, self._checks, stack, memory, self._step_id(stack.head))
+            records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
+        if await is_current():
+            await self._write(records)
 
     async def _memory_of(self, stack: Stack) -> CheckMemory:
         head = stack.head

@@ -37,7 +37,7 @@ class RecordedChecks:
             run_id=ids.derived("run", step, request.prefix, len(earlier)),
             head=head.changes,
             tasks=tuple(item.entry.task_id for item in request.stack.items[: request.prefix]),
-            is_recheck=bool(request.tests),
+            is_recheck=bool(request.tests or request.unedited),
             step=step,
         )
         started, run = clock(), CheckRun(CheckOutcome.CANCELLED)

@@ -2,9 +2,11 @@
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES, Carried, Proposed
@@ -12,26 +14,30 @@ from codeconvoy.schemas.results import Imported, SkippedFile, WorkspaceChoice
 from codeconvoy.schemas.tasks import ImportWork, Task
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.attributes import Attributes
-from codeconvoy.workers.git.contents import is_in_git
+from codeconvoy.workers.git.contents import is_in_git, read_blob
 from codeconvoy.workers.git.identity import read_identity
 from codeconvoy.workers.git.pruned import borrow, protect
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.push import check_push
 from codeconvoy.workers.git.selection import (
+    MAX_SKIPPED,
     Selection,
+    Skipped,
     SourceFile,
     check_selected,
     inspect,
     match,
+    printable,
     read_checked,
 )
 from codeconvoy.workers.git.signing import check_signing
 from codeconvoy.workers.git.source import Source, open_source, ref_name
-from codeconvoy.workers.git.trees import files_of, is_utf8
+from codeconvoy.workers.git.trees import Files, files_of, is_utf8
 from codeconvoy.workers.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git.enter_for_pull_request import enter_for_pull_request
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace
+from codeconvoy.workers.tasks.git.protected_links import linked_globs
 from codeconvoy.workers.tasks.git.pull_request_remote import open_remote
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files_after
 
@@ -53,7 +59,7 @@ async def import_files(
     ref = await asyncio.to_thread(ref_name, source, work.ref)
     view, start, commit = await _enter(access, task, work, source, ref, environment or {})
     await asyncio.to_thread(protect, source, view.base.commit, access.cache)
-    selection, seen = await _select(access, view, work, source)
+    selection, seen, linked = await _select(access, view, work, source)
     parts = list(_parts(selection.files, seen))
     is_elsewhere = view.name != task.workspace
     last = () if is_elsewhere else parts.pop()
@@ -71,6 +77,7 @@ async def import_files(
         start=start,
         choice=choice if work.chooses_workspace else None,
         has_gate=view.base.gate is not None,
+        protected=linked,
     )
     return Proposed(snapshot=0 if is_elsewhere else view.changes, carried=last, result=result, role=GIT_ROLE)
 
@@ -111,11 +118,17 @@ async def _enter(
 
 async def _select(
     access: WorkspaceAccess, view: WorkspaceView, work: ImportWork, source: Source
-) -> tuple[Selection, Mapping[str, SeenFile]]:
-    """The job's files as they are now, and the existing tests of them."""
+) -> tuple[Selection, Mapping[str, SeenFile], tuple[str, ...]]:
+    """The job's files as they are now with the existing tests of them, and where protected links lead."""
     lineage = await access.lineage(view, source)
     files = files_after(await asyncio.to_thread(files_of, source.repo, lineage.base), lineage.changes)
     wanted = await asyncio.to_thread(match, files, work.files, work.exclude, work.paths)
+    linked = linked_globs(work.protect, await _links(access, view, source, files)) if work.protect else ()
+    protected = [
+        path for path in wanted if path not in work.paths and matches((*work.protect, *linked), path)
+    ]
+    left_alone = tuple(Skipped(printable(path), "is protected") for path in protected[:MAX_SKIPPED])
+    wanted = {path: wanted[path] for path in sorted(wanted.keys() - protected)}
     tests = {path: test_path_for(path, work.test_directory) for path in wanted if work.test_directory}
     # Names that are not UTF-8 are in git alone, and are skipped below.
     paths = [path for path in dict.fromkeys((*wanted, *tests.values())) if is_utf8(path)]
@@ -129,6 +142,7 @@ async def _select(
 
     def choose(attributes: Attributes) -> Selection:
         chosen = inspect({**files, **now}, wanted, read, attributes)
+        chosen = replace(chosen, skipped=chosen.skipped + left_alone)
         check_selected(chosen)
         beside = {tests[file.path]: "" for file in chosen.files if file.path in tests}
         existing = inspect(
@@ -141,7 +155,20 @@ async def _select(
         )
 
     with await access.attributes(source, view.name, paths) as attributes:
-        return await asyncio.to_thread(choose, attributes), seen
+        return await asyncio.to_thread(choose, attributes), seen, linked
+
+
+async def _links(
+    access: WorkspaceAccess, view: WorkspaceView, source: Source, files: Files
+) -> dict[str, str]:
+    """Return the target of each symbolic link."""
+    paths = [path for path, entry in files.items() if entry.mode is Mode.SYMLINK and is_utf8(path)]
+    seen = (await access.workspaces.snapshot(view.name, paths, view.changes)).files
+    return {
+        path: (file.content or read_blob(source.repo, file.entry.blob)).decode("utf-8", "replace")
+        for path, file in seen.items()
+        if file.entry is not None and file.entry.mode is Mode.SYMLINK
+    }
 
 
 def _parts(files: Sequence[SourceFile], seen: Mapping[str, SeenFile]) -> Iterator[tuple[Carried, ...]]:

@@ -1,0 +1,73 @@
+"""Findings: the ways in which a change makes the check mean less than it did."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+
+MAX_NAMED = 50
+"""Findings of one kind that a change names. One more finding counts the others."""
+REASON = "REASON"
+"""The word with which an agent marks its reason for the findings."""
+
+
+class FindingKind(StrEnum):
+    """What has happened to a test or to the check."""
+
+    DELETED = "deleted"
+    """The test is gone, or the check no longer runs it."""
+    SKIPPED = "skipped"
+    EMPTIED = "emptied"
+    """The test still runs, but uses nothing that could make it fail."""
+    OUTDATED = "outdated"
+    """The test passed before, and its old version fails on the new code."""
+    REWRITTEN = "rewritten"
+    """The test failed before, and only its new version passes."""
+    CHECK = "check"
+    """A script, target or configuration that the check runs has changed."""
+
+
+_LABELS = {
+    FindingKind.DELETED: "no longer runs",
+    FindingKind.SKIPPED: "skipped",
+    FindingKind.EMPTIED: "tests nothing any more",
+    FindingKind.OUTDATED: "old version fails",
+    FindingKind.REWRITTEN: "failing test rewritten",
+    FindingKind.CHECK: "check changed",
+}
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """A test, or a part of the check, that a change has weakened."""
+
+    kind: FindingKind
+    name: str
+    reason: str = ""
+    """The author's own words; empty if it gave none."""
+
+    def __str__(self) -> str:
+        """Such as `skipped: test_tax.py::test_rate`."""
+        return f"{_LABELS[self.kind]}: {self.name}"
+
+
+def for_record(findings: Iterable[Finding], reason: str) -> tuple[Finding, ...]:
+    """Return the findings with their author's reason, few and short enough for a record."""
+    counts, named = Counter[FindingKind](), list[Finding]()
+    for kind, name in dict.fromkeys((one.kind, one.name) for one in findings):
+        counts[kind] += 1
+        if counts[kind] <= MAX_NAMED:
+            named.append(Finding(kind=kind, name=" ".join(name.split())[:MAX_CAUSE_CHARS], reason=reason))
+    more = ((kind, count - MAX_NAMED) for kind, count in counts.items() if count > MAX_NAMED)
+    return (*named, *(Finding(kind=kind, name=f"{count:,} more", reason=reason) for kind, count in more))
+
+
+def describe_findings(findings: Sequence[Finding]) -> list[str]:
+    """Return a line for each finding, and one for each reason after the findings that it explains."""
+    lines = []
+    for reason in dict.fromkeys(one.reason for one in findings):
+        lines += [str(one) for one in findings if one.reason == reason]
+        lines.append(f"reason: {reason}" if reason else "no reason was given")
+    return lines

@@ -1,0 +1,31 @@
+"""A job's side of weakened tests: it asks the author once, and remembers what has landed."""
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.findings import REASON
+from codeconvoy.schemas.job.state import TaskState
+
+
+def after_failed_check(state: TaskState) -> TaskState:
+    """Return a task whose further proposals follow a failed check."""
+    return _with_terms(state, has_failed_check=True)
+
+
+def questioned(state: TaskState) -> TaskState:
+    """Return a task that gets a free round to restore what it has weakened, or to give its reason."""
+    return replace(_with_terms(state, was_questioned=True), free_rounds=state.free_rounds + 1)
+
+
+def weakening_feedback(answer: Answer) -> str:
+    """Ask an author to restore the tests or the check."""
+    return (
+        f"{answer.reason}\n"
+        "Restore them, and correct the code instead. If the task really needs this, leave your edits as they "
+        f"are, and end with a line that begins with '{REASON}:'. The user sees this list and that reason.\n"
+        + "\n".join(f"- {finding}" for finding in answer.weakened)
+    )
+
+
+def _with_terms(state: TaskState, **fields: bool) -> TaskState:
+    return replace(state, task=replace(state.task, terms=replace(state.task.terms, **fields)))

@@ -1,0 +1,44 @@
+"""Decides which edits a job's `protect` forbids, and which proposals return because they weaken tests."""
+
+from collections.abc import Iterable, Sequence
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.globs import matches, may_match_below
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.votes import PERSON
+
+_MAX_NAMED = 10
+
+
+def protected_paths(globs: Sequence[str], edits: Iterable[tuple[str, Entry | None]]) -> list[str]:
+    """Return the edited paths that are protected. Each comes with its new entry.
+
+    A link in the place of a folder would put other files at protected paths, so it counts too.
+    """
+    return [
+        path
+        for path, entry in edits
+        if matches(globs, path) or (entry and entry.mode is Mode.SYMLINK and may_match_below(globs, path))
+    ]
+
+
+def check_protected(proposed: Proposed) -> None:
+    """Refuse a proposal that creates, changes or deletes a protected file. People's commits may.
+
+    Raises:
+        BadInput: names the files.
+    """
+    edits = ((edit.path, edit.result) for edit in proposed.edits if edit.base != edit.result)
+    if not proposed.commit and (paths := protected_paths(proposed.terms.protect, edits)):
+        reason = f"the job forbids changes of {first_names(paths, _MAX_NAMED)}"
+        raise BadInput("protect", reason, "Leave these files as they were")
+
+
+def must_explain(proposed: Proposed) -> bool:
+    """Whether a proposal goes back to its agent, because it weakens tests after a failed check."""
+    terms, result = proposed.terms, proposed.result
+    has_agent = proposed.role != PERSON and not (isinstance(result, Worked) and result.reverts)
+    return bool(proposed.weakened) and has_agent and terms.has_failed_check and not terms.was_questioned

@@ -1,0 +1,40 @@
+"""What a coding agent's round knows about weakened tests, besides the files: a failed check, and a reason."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.coding.run import AgentRun
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.tasks.weakening import judge_edits_of, reason_in, with_findings
+
+
+@dataclass(slots=True)
+class WeakeningNotes:
+    """Follows a round from turn to turn, and completes its proposal."""
+
+    run: AgentRun
+    has_failed_check: bool = False
+    reason: str = ""
+
+    def continue_draft(self, draft: Proposed) -> None:
+        """Take over from an earlier round whose edits have not landed."""
+        self.has_failed_check, self.reason = draft.terms.has_failed_check, draft.reason
+
+    def end_turn(self, progress: Progress) -> None:
+        """Take the reason from a turn's last message. A plain program's last line counts if it was asked."""
+        is_reply = self.run.task.terms.was_questioned and self.run.program.preset.events is None
+        message = progress.summary or progress.answer or (progress.step if is_reply else "")
+        self.reason = reason_in(message) or self.reason
+
+    async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], check: str) -> Proposed:
+        """Return the proposal of these edits with its findings."""
+        tree, directory = self.run.checkout.tree, self.run.task.directory
+        judgement = await asyncio.to_thread(judge_edits_of, tree, edits, check, directory)
+        if self.has_failed_check:
+            proposed = replace(proposed, terms=replace(proposed.terms, has_failed_check=True))
+        return with_findings(proposed, judgement, self.reason)

@@ -1,0 +1,1 @@
+"""Pure functions that find out whether a change weakens the tests or the check."""

@@ -1,0 +1,180 @@
+"""Compares the tests in the old and the new versions of a change's files. Nothing is run."""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from dataclasses import dataclass
+from difflib import SequenceMatcher
+from posixpath import basename
+from typing import NamedTuple
+
+from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.workers.weakening.source_tests import (
+    SourceTest,
+    TestFile,
+    belongs_to_tests,
+    is_collected,
+    read_tests,
+)
+
+MIN_SIMILARITY = 0.7
+"""The share of words that a renamed and edited test has in common with its old version."""
+MAX_COMPARED = 2_000
+"""Pairs of tests whose similarity is measured. Beyond that, a renamed and edited test counts as deleted."""
+_MAX_WORDS = 500
+
+
+class EditedFile(NamedTuple):
+    """Both versions of a file; None: there is no such file."""
+
+    path: str
+    before: bytes | None
+    after: bytes | None
+
+
+class Versions(NamedTuple):
+    """A test before and after a change, which may have moved or renamed it."""
+
+    old: SourceTest
+    new: SourceTest
+
+
+@dataclass(frozen=True, slots=True)
+class TestDiff:
+    """What a change does to the existing tests."""
+
+    __test__ = False
+    deleted: Sequence[SourceTest]
+    kept: Sequence[Versions]
+    support: Sequence[str]
+    """The files in which fixtures, helpers or data of existing tests have changed."""
+    has_other_imports: bool
+    """A name that existing tests use may now be imported from elsewhere."""
+    test_paths: Sequence[str]
+    """The edited files that belong to the tests."""
+    changes_code: bool
+
+    @property
+    def weakened(self) -> list[tuple[SourceTest, FindingKind]]:
+        """The old tests that are deleted, skipped or emptied."""
+        found = [(test, FindingKind.DELETED) for test in self.deleted]
+        for old, new in self.kept:
+            if Counter(new.skips) - Counter(old.skips):
+                found.append((old, FindingKind.SKIPPED))
+            elif new.is_empty and not old.is_empty:
+                found.append((old, FindingKind.EMPTIED))
+        return found
+
+    @property
+    def findings(self) -> list[Finding]:
+        """All that the diff shows by itself."""
+        return [Finding(kind=kind, name=str(test)) for test, kind in self.weakened]
+
+    @property
+    def edited(self) -> list[SourceTest]:
+        """The old tests whose code has changed in another way."""
+        named = {test for test, _ in self.weakened}
+        return [old for old, new in self.kept if old.code != new.code and old not in named]
+
+    @property
+    def moves_tests(self) -> bool:
+        """Whether a test has another file or name, under which the check may not run it."""
+        return bool(self.test_paths) and any(str(old) != str(new) for old, new in self.kept)
+
+    @property
+    def alters_tests(self) -> bool:
+        """Whether the old version of a test that still runs may end differently from the new one."""
+        return bool(self.test_paths and (self.edited or self.support or self.has_other_imports))
+
+
+def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
+    """Find each old test of the edited files among their new tests."""
+    parsed = [(file, _read(file.path, file.before), _read(file.path, file.after)) for file in files]
+    old = [test for _, before, _ in parsed for test in before.tests]
+    deleted, kept = _pair(old, [test for _, _, after in parsed for test in after.tests])
+    receivers = {new.path for _, new in kept}
+    own = [(file, before, after) for file, before, after in parsed if belongs_to_tests(file.path)]
+    moved = {tuple(before.support) for file, before, _ in own if file.after is None}
+    arrived = {tuple(after.support) for file, _, after in own if file.before is None}
+    support = []
+    for file, before, after in own:
+        if file.before is None:  # pytest applies a conftest.py to tests that don't import it
+            is_used = file.path in receivers or basename(file.path) == "conftest.py"
+            has_changed = is_used and bool(after.support) and tuple(after.support) not in moved
+        elif file.after is None:
+            has_changed = not before.tests and tuple(before.support) not in arrived
+        else:
+            has_changed = before.support != after.support
+        support += [file.path] * has_changed
+    used = {word for test, _ in kept for word in test.code if word.isidentifier()}
+    return TestDiff(
+        deleted=deleted,
+        kept=kept,
+        support=support,
+        has_other_imports=any(
+            _imports_differ(before, after, used)
+            for file, before, after in own
+            if file.after is not None and (file.before is not None or file.path in receivers)
+        ),
+        test_paths=[file.path for file, _, _ in own],
+        changes_code=len(own) < len(files),
+    )
+
+
+def _read(path: str, content: bytes | None) -> TestFile:
+    return TestFile() if content is None else read_tests(path, content)
+
+
+def _imports_differ(before: TestFile, after: TestFile, used: set[str]) -> bool:
+    old, new = Counter(before.imports), Counter(after.imports)
+    return bool(old - new) or not used.isdisjoint(new - old)
+
+
+_KEYS: Sequence[Callable[[SourceTest], Hashable]] = (
+    lambda test: (str(test), test.code),
+    str,
+    lambda test: (test.name, test.code),
+    lambda test: test.code,
+    lambda test: test.name or basename(test.path),
+)
+"""What two versions of a test may have in common, the best evidence first."""
+
+
+def _pair(old: list[SourceTest], new: list[SourceTest]) -> tuple[list[SourceTest], list[Versions]]:
+    """Return the old tests without a new version, and the pairs."""
+    pairs = []
+    for key in _KEYS:
+        waiting, left = defaultdict[Hashable, list[SourceTest]](list), []
+        for test in new:
+            waiting[key(test)].append(test)
+        for test in old:
+            if (found := next(_successors(test, waiting[key(test)]), None)) is None:
+                left.append(test)
+            else:
+                waiting[key(test)].remove(found)
+                pairs.append(Versions(test, found))
+        old, new = left, [test for tests in waiting.values() for test in tests]
+    if len(old) * len(new) > MAX_COMPARED:
+        return old, pairs
+    deleted = []
+    for test in old:
+        scored = [(_similarity(test, other), other) for other in _successors(test, new)]
+        score, found = max(scored, key=lambda one: one[0], default=(0.0, None))
+        if found is None or score < MIN_SIMILARITY:
+            deleted.append(test)
+        else:
+            new.remove(found)
+            pairs.append(Versions(test, found))
+    return deleted, pairs
+
+
+def _successors(old: SourceTest, candidates: Sequence[SourceTest]) -> Iterator[SourceTest]:
+    """A test has not moved if no runner looks into its new file."""
+    return (new for new in candidates if is_collected(new.path) or not is_collected(old.path))
+
+
+def _similarity(old: SourceTest, new: SourceTest) -> float:
+    first, second = (
+        [token for token in test.code if token[:1].isalnum() or token[:1] in '_"'][:_MAX_WORDS]
+        for test in (old, new)
+    )
+    return SequenceMatcher(None, first, second, autojunk=False).ratio()

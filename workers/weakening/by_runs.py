@@ -1,0 +1,145 @@
+"""Compares three runs of the check: before a change, after it, and with the old tests on the new code."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence, Set
+from dataclasses import dataclass
+from functools import partial
+from operator import contains
+
+from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.workers.weakening.by_diff import TestDiff
+from codeconvoy.workers.weakening.source_tests import SourceTest
+
+_PARAMETERS = re.compile(r"(?<=\w)[\[(].*|(?<=^Test)(\w*)/.*", re.DOTALL)
+"""What pytest, JUnit and Go append to the name of a test for each of its cases."""
+_PLACEHOLDER = re.compile(r"%[a-z#]|\$\{.*?\}|\$[\w.]+")
+"""The parts of a title that `it.each` and template strings fill in."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunResult:
+    """The end of one run. Tests are named `group::name`; without a report, there are none."""
+
+    has_passed: bool
+    output: str = ""
+    passed: Set[str] = frozenset()
+    failed: Set[str] = frozenset()
+    skipped: Set[str] = frozenset()
+
+    @property
+    def listed(self) -> Set[str]:
+        """All tests of the report."""
+        return self.passed | self.failed | self.skipped
+
+
+def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[Finding]:
+    """Return the tests that ran before and don't any more, except those that the diff names."""
+    named = _Cases(test for test, _ in diff.weakened)
+    lost = sorted((before.passed | before.failed) - after.passed - after.failed)
+    gained = (after.passed | after.failed) - before.listed
+    spare = Counter(map(_function_of, gained))
+    findings = []
+    for name in (name for name in lost if name not in named):
+        if name in after.skipped:
+            findings.append(Finding(kind=FindingKind.SKIPPED, name=name))
+        elif (
+            successor := next((one for one in _new_names(name, diff, spare) if spare[one]), None)
+        ) is not None:
+            spare[successor] -= 1
+        else:
+            findings.append(Finding(kind=FindingKind.DELETED, name=name))
+    return findings
+
+
+def still_running(diff: TestDiff, after: RunResult) -> list[Finding]:
+    """Return the diff's findings that a report refutes: the condition of a new skip does not hold."""
+    refuted = []
+    for old, new in diff.kept:
+        marks = set(new.skips) - set(old.skips)
+        if marks and all(re.search(r"(?i)skip|runIf|abled|assum", mark) for mark in marks):
+            is_case = partial(contains, _Cases([new]))
+            if not any(map(is_case, after.skipped | after.failed)) and any(map(is_case, after.passed)):
+                refuted.append(Finding(kind=FindingKind.SKIPPED, name=str(old)))
+    return refuted
+
+
+def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: RunResult) -> list[Finding]:
+    """Return the tests that pass only in their new version. `old` ran the old tests on the new code."""
+    if old.has_passed:
+        return []
+    if not before.listed:
+        kind = FindingKind.OUTDATED if before.has_passed else FindingKind.REWRITTEN
+        return [Finding(kind=kind, name=name) for name in _suspects(diff, old) if after.has_passed]
+    named, edited = _Cases(test for test, _ in diff.weakened), _Cases(diff.edited)
+    findings = []
+    for name in sorted(old.failed - after.failed - after.skipped):
+        if name in before.passed and name not in named:
+            findings.append(Finding(kind=FindingKind.OUTDATED, name=name))
+        elif name in before.failed and (name in edited or (diff.support and name in after.passed)):
+            findings.append(Finding(kind=FindingKind.REWRITTEN, name=name))
+    # The old tests could not even be loaded. If only their imports had to follow the code, they are the same.
+    if unloaded := sorted(before.passed - old.listed):
+        names = [*(name for name in unloaded if name in edited), *diff.support]
+        findings += [Finding(kind=FindingKind.OUTDATED, name=name) for name in names]
+    return findings
+
+
+def evades_failure(diff: TestDiff, findings: Sequence[Finding], before: RunResult, after: RunResult) -> bool:
+    """Whether a change gets rid of failures of a red head by other means than making the tests pass."""
+    findings = [one for one in findings if one.kind is not FindingKind.REWRITTEN]
+    if before.has_passed or not findings:
+        return False
+    if not before.failed:
+        return after.has_passed
+    names, tests = {one.name for one in findings}, _Cases(test for test, _ in diff.weakened)
+    return any(name in names or name in tests for name in before.failed)
+
+
+def _suspects(diff: TestDiff, old: RunResult) -> Sequence[str]:
+    """Name the edits that may explain a failed run without a report."""
+
+    def printed(tests: Iterable[SourceTest]) -> list[str]:
+        names = ((test, re.escape(test.name or test.path)) for test in tests)
+        return [str(test) for test, name in names if re.search(rf"(?<!\w){name}(?!\w)", old.output)]
+
+    if (named := printed(diff.edited)) or diff.weakened:  # a deleted test explains the failure already
+        return named
+    return [*map(str, diff.edited), *diff.support] or printed(test for test, _ in diff.kept if test.name)
+
+
+def _new_names(name: str, diff: TestDiff, gained: Counter[str]) -> Iterator[str]:
+    """Yield the functions under which a test may be reported now: moved, with other cases, or renamed."""
+    yield _function_of(name)
+    for old, new in diff.kept:
+        if not old.name:  # the file is not parsed, so any new test in the report may be the renamed one
+            yield from gained if old != new else ()
+        elif (old.scope, old.name) != (new.scope, new.name) and name in _Cases([old]):
+            yield from filter(partial(contains, _Cases([new])), gained)
+
+
+def _function_of(name: str) -> str:
+    return _PARAMETERS.sub(lambda found: found[1] or "", name.partition("::")[2] or name)
+
+
+class _Cases:
+    """The names under which a report may list some tests. Tools put the enclosing groups in front."""
+
+    def __init__(self, tests: Iterable[SourceTest]) -> None:
+        self._titles = {test.name for test in tests if test.name}
+        self._patterns = [_pattern_of(title) for title in self._titles if _PLACEHOLDER.search(title)]
+
+    def __contains__(self, name: object) -> bool:
+        assert isinstance(name, str)
+        for text in (_function_of(name), name):
+            endings = (text[start.end() :] for start in re.finditer(r"^|[ :./]", text))
+            if not self._titles.isdisjoint(endings) or any(one.search(text) for one in self._patterns):
+                return True
+        return False
+
+
+def _pattern_of(title: str) -> re.Pattern[str]:
+    first, *others = map(re.escape, _PLACEHOLDER.split(title))
+    # Atomic groups keep a title with many placeholders from taking exponential time.
+    middle = "".join(f"(?>.*?{part})" for part in others[:-1])
+    return re.compile(rf"(?:^|[ :./]){first}{middle}{f'.*{others[-1]}' if others else ''}\Z")

@@ -1,0 +1,133 @@
+"""Finds the edits that alter what a check runs: its scripts, its targets, the test runner's configuration."""
+
+import configparser
+import json
+import re
+import tomllib
+from collections.abc import Callable, Iterator, Sequence
+from posixpath import basename, dirname
+from typing import Any
+
+from tree_sitter import Node
+
+from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.workers.weakening.by_diff import EditedFile
+from codeconvoy.workers.weakening.check_parts import CheckParts, Read
+from codeconvoy.workers.weakening.source_tests import parse_source, tokens_of
+
+_PYTEST_HOOK = re.compile(r"pytest_\w+|collect_ignore\w*")
+
+
+def changed_check(check: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[Finding]:
+    """Return the parts of a check that some edits change. `read` returns the files that are not edited."""
+    before, after = {one.path: one.before for one in files}, {one.path: one.after for one in files}
+    old = CheckParts(lambda path: before[path] if path in before else read(path))
+    new = CheckParts(lambda path: after[path] if path in after else read(path))
+    for parts in (old, new):
+        parts.follow(check, directory)
+    for file in files:
+        if basename(file.path) == "package.json" and file.before is not None and file.after is not None:
+            for script in sorted(old.scripts):
+                old.package_script(script, dirname(file.path))
+                new.package_script(script, dirname(file.path))
+    names = [name for name in {**old.texts, **new.texts} if old.texts.get(name) != new.texts.get(name)]
+    for file in files:
+        is_relevant = check or basename(file.path) == "convoy.toml"
+        if is_relevant and _settings(file.path, file.before) != _settings(file.path, file.after):
+            names.append(file.path)
+    return [Finding(kind=FindingKind.CHECK, name=name) for name in dict.fromkeys(names)]
+
+
+def _settings(path: str, content: bytes | None) -> object:
+    """Return the part of a file that configures a test runner; None if it has none."""
+    extract = next((one for pattern, one in _SETTINGS if re.search(rf"(?:^|/)(?:{pattern})\Z", path)), None)
+    if extract is None or content is None:
+        return None
+    try:
+        return extract(content.decode("utf-8-sig", "replace")) or None
+    except (ValueError, TypeError, AttributeError, RecursionError, configparser.Error):
+        return content
+
+
+def _keys(parse: Callable[[str], Any], *keys: str) -> Callable[[str], object]:
+    def extract(text: str) -> object:
+        document, found = parse(text), {}
+        for key in keys:
+            value = document
+            for part in key.split("."):
+                value = value.get(part, {})
+            if value != {}:
+                found[key] = value
+        return found
+
+    return extract
+
+
+def _ini(text: str) -> dict[str, dict[str, str]]:
+    parser = configparser.RawConfigParser(strict=False)
+    parser.read_string(text)
+    return {name: dict(parser.items(name)) for name in parser.sections()}
+
+
+def _whole(text: str) -> object:
+    """An empty file counts too: a pytest.ini takes the place of all other configuration."""
+    return [[line.strip() for line in text.splitlines() if not re.match(r"\s*(?:#|//|$)", line)]]
+
+
+def _matching(pattern: str) -> Callable[[str], object]:
+    return lambda text: ["".join(found.split()) for found in re.findall(pattern, text, re.DOTALL)]
+
+
+def _nodes(language: str, text: str) -> Iterator[Node]:
+    pending = [parse_source(language, text.encode())]
+    while pending:
+        yield (node := pending.pop())
+        pending += node.named_children
+
+
+def _named(language: str, field: str, name: re.Pattern[str], *types: str) -> Callable[[str], object]:
+    """Extract the definitions with some names from source code."""
+    return lambda text: [
+        tokens_of(node)
+        for node in (_nodes(language, text) if name.search(text) else ())
+        if node.type in types
+        and name.fullmatch("".join(tokens_of(node.child_by_field_name(field))).lstrip('"'))
+    ]
+
+
+def _pytest_hooks(text: str) -> object:
+    """Fixtures are left out: they belong to the tests."""
+    statements = parse_source("python", text.encode()).named_children
+    return [
+        tokens
+        for tokens in map(tokens_of, statements)
+        if any(map(_PYTEST_HOOK.fullmatch, tokens)) and "fixture" not in tokens and tokens[0] != "import"
+    ]
+
+
+_SETTINGS: Sequence[tuple[str, Callable[[str], object]]] = (
+    (r"convoy\.toml|(?:\.config/)nextest\.toml", tomllib.loads),
+    (r"\.?pytest\.(?:ini|toml)|\.rspec|phpunit\.xml(?:\.dist)?|\.mocharc\.\w+", _whole),
+    (r"(?:jest|vitest|ava|karma|playwright)\.(?:config|conf|workspace|setup)\.\w+", _whole),
+    (r"pyproject\.toml", _keys(tomllib.loads, "tool.pytest", "tool.tox", "tool.coverage.report.fail_under")),
+    (r"setup\.cfg|tox\.ini", _keys(_ini, "tool:pytest", "pytest")),
+    (r"conftest\.py", _pytest_hooks),
+    (r"package\.json", _keys(json.loads, "jest", "mocha", "ava")),
+    (r"vite\.config\.\w+", _named("typescript", "key", re.compile("test"), "pair")),
+    (r"[^/]*_test\.go", _named("go", "name", re.compile("TestMain"), "function_declaration")),
+    (r"Cargo\.toml", _matching(r"\b(?:test|doctest|autotests|harness)\s*=\s*false")),
+    (
+        r"pom\.xml",
+        _matching(
+            r"<artifactId>maven-(?:surefire|failsafe)-plugin<.*?</plugin>"
+            r"|<(?:skipTests|maven\.test\.[\w.]+)>[^<]*"
+        ),
+    ),
+    (
+        r"build\.gradle(?:\.kts)?",
+        _matching(
+            r"\b(?:ignoreFailures|excludeTestsMatching|excludeTags|test\.enabled|test\.onlyIf)\b[^\n]*"
+        ),
+    ),
+)
+"""The names of configuration files, each with the function that returns its part about tests."""

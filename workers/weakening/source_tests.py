@@ -1,0 +1,279 @@
+"""Finds the tests in a source file, with their code and the marks that keep them from running.
+
+Python, JavaScript, TypeScript, Go, Rust and Java are parsed. Any other test file counts as one test.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from posixpath import basename, splitext
+
+from tree_sitter import Language, Node, Parser
+
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.ids import sha256
+from codeconvoy.schemas.job_spec import TEST_GLOBS
+from codeconvoy.workers.resolution.grammars import GRAMMARS
+
+MAX_PARSED_BYTES = 1_000_000
+"""A larger test file counts as one test."""
+Tokens = tuple[str, ...]
+
+_LANGUAGES = {
+    **dict.fromkeys((".js", ".mjs", ".cjs", ".jsx", ".tsx"), "tsx"),
+    **dict.fromkeys((".ts", ".mts", ".cts"), "typescript"),
+    **{".py": "python", ".go": "go", ".rs": "rust", ".java": "java"},
+}
+_OTHER_CODE = re.compile(r"\.(?:sh|bash|bats|rb|php|pl|t|lua|exs|cs|fs|kt|scala|swift|dart|c|cc|cpp|R|jl)\Z")
+_COLLECTED = re.compile(
+    r"(?:^|/)(?:test[^/]*\.py|[^/]*_test\.(?:py|go)|(?:Test[^/]*|[^/]*(?:Tests?|TestCase|IT))\.java)\Z|\.rs\Z"
+    r"|(?:(?:^|/|[._-])(?:test|spec)|(?:^|/)(?:test-|(?:test|__tests__)/).*)\.[cm]?[jt]sx?\Z"
+    r"|(?:(?:^|/)test_[^/]*|_test|_spec|Tests?)\.(?!py|go|java)\w+\Z|\.(?:bats|t)\Z"
+)
+"""The files in which test runners look by default."""
+_SUPPORT = (*TEST_GLOBS, "__snapshots__/", "__mocks__/", "*.snap")
+_IMPORTS = ("import", "future_import", "use_declaration", "package_")
+_SKIPS = {
+    "python": r"\b(?:skip|skipif|skipIf|skipUnless|skipTest|SkipTest|importorskip|xfail|expectedFailure)\b"
+    r"|__test__ = False",
+    "tsx": r"\b(?:skip|skipIf|runIf|todo|fails|failing|xit|xtest|xdescribe)\b",
+    "go": r"\. Skip(?:f|Now)? \(",
+    "rust": r"\[ (?:ignore|should_panic|cfg(?:_attr)? \( (?!test \)))",
+    "java": r"@ (?:[\w.]+ )*?(?:Disabled|Enabled|Ignore)\w*|\bassum(?:e|ing)[A-Z]\w* \(|enabled = false",
+    "": r"(?i)\b(?:skip\w*|xit|xdescribe|pending|DISABLED_\w+|GTEST_SKIP|Ignore|markTestSkipped)\b",
+}
+_SKIPS["typescript"] = _SKIPS["tsx"]
+_GO_CONSTRAINT = re.compile(rb"^//(?:go:build| \+build) .*", re.MULTILINE)
+_JS_CALL = re.compile(r"[xf]?(?:(it|test|specify)|describe|suite|context)\b")
+_JS_FOCUS = re.compile(r"f(?:it|describe)\b|[\w.]*\.only\b")
+_TEST_MARK = re.compile(r"(?:\w*Test|TestFactory|(?:rs)?test|test_case)\Z")
+_FILLER = re.compile(
+    r"\W*|\d+|[\"'`].*|assert\w*|expect|to[A-Z]\w*|ok|[Tt]rue|[Ff]alse|None|pass|return|self|async|function|t",
+    re.DOTALL,
+)
+"""Tokens of which no test can be made that depends on the project's code."""
+
+
+@dataclass(frozen=True, slots=True)
+class SourceTest:
+    """A test, as its file declares it."""
+
+    path: str
+    scope: Tokens = ()
+    """The classes, modules or `describe` blocks around the test."""
+    name: str = ""
+    """Empty if the whole file counts as one test."""
+    code: Tokens = ()
+    """The test's tokens, without its name and without comments."""
+    skips: Tokens = ()
+    """The marks on, in and around the test that may keep it from running or from failing."""
+    is_empty: bool = False
+
+    def __str__(self) -> str:
+        return "::".join(filter(None, (self.path, *self.scope, self.name)))
+
+
+@dataclass(slots=True)
+class TestFile:
+    """The parts of a file that belongs to the tests."""
+
+    __test__ = False
+    tests: list[SourceTest] = field(default_factory=list)
+    imports: list[str] = field(default_factory=list)
+    support: list[str] = field(default_factory=list)
+    """The tokens of all else: fixtures, helpers, data."""
+
+
+def belongs_to_tests(path: str) -> bool:
+    """Whether a file holds tests, or their fixtures and data, and no code of the project."""
+    return matches(_SUPPORT, path)
+
+
+def is_collected(path: str) -> bool:
+    """Whether test runners look for tests in a file of this name, unless they are configured otherwise."""
+    return bool(_COLLECTED.search(path))
+
+
+def read_tests(path: str, content: bytes) -> TestFile:
+    """Return the tests of a file, which may have syntax errors."""
+    language = _LANGUAGES.get(splitext(path)[1], "")
+    if not (belongs_to_tests(path) or is_collected(path)) or (language == "rust" and b"test" not in content):
+        return TestFile()
+    if language and len(content) <= MAX_PARSED_BYTES:
+        found = _parse(path, language, content)
+        is_script = language in ("python", "tsx") and is_collected(path) and "assert" in found.support
+        if found.tests or not is_script or not belongs_to_tests(basename(path)):
+            return found
+    if not ((language or _OTHER_CODE.search(path)) and is_collected(path) and belongs_to_tests(path)):
+        return TestFile(support=[sha256(content)] if content else [])
+    text = content[:MAX_PARSED_BYTES].decode("utf-8", "replace")
+    rest = [sha256(content)] if len(content) > MAX_PARSED_BYTES else []
+    words, skips = (*re.findall(r"\w+|[^\w\s]", text), *rest), tuple(re.findall(_SKIPS[""], text))
+    return TestFile([SourceTest(path, code=words, skips=skips, is_empty=not words)])
+
+
+def tokens_of(*nodes: Node | None, with_strings: bool = True) -> Tokens:
+    """Return the tokens of some nodes. Comments, quotes and separators don't count."""
+    tokens, pending = [], [node for node in reversed(nodes) if node is not None]
+    while pending:
+        node = pending.pop()
+        if "comment" in node.type or node.type in (",", ";"):
+            continue
+        if node.type == "string" or node.type.endswith(("string_literal", "template_string")):
+            tokens.append('"' + (_text(node).strip("\"'`") if with_strings else ""))
+        elif node.child_count:
+            pending += reversed(node.children)
+        else:
+            tokens.append(_text(node))
+    return tuple(tokens)
+
+
+def parse_source(language: str, content: bytes) -> Node:
+    """Return the root of a file's syntax tree."""
+    return Parser(Language(GRAMMARS[language].load())).parse(content).root_node
+
+
+@dataclass(frozen=True, slots=True)
+class _Declared:
+    """A test, or a group of tests."""
+
+    name: str
+    is_test: bool
+    head: Sequence[Node | None]
+    """Decorators, parameters and options."""
+    body: Node | None
+    is_focused: bool = False
+    """The other tests of its file are skipped."""
+
+
+def _parse(path: str, language: str, content: bytes) -> TestFile:
+    def skips_in(*nodes: Node | None) -> Tokens:
+        return tuple(re.findall(_SKIPS[language], " ".join(tokens_of(*nodes, with_strings=False))))
+
+    found, focused = TestFile(), set[int]()
+    constraints = tuple(map(str, _GO_CONSTRAINT.findall(content))) if language == "go" else ()
+    pending: list[tuple[Node, Tokens, Tokens, bool]] = [
+        (parse_source(language, content), (), constraints, False)
+    ]
+    while pending:
+        parent, scope, skips, is_focused = pending.pop()
+        declared, others = _split(parent, _READERS[language])
+        imports = [node for node in others if node.type.startswith(_IMPORTS)]
+        support = [node for node in others if not node.type.startswith(_IMPORTS)]
+        found.imports += tokens_of(*imports)
+        found.support += tokens_of(*support)
+        # A helper that skips concerns only the tests that call it.
+        skips += skips_in(
+            *(node for node in support if node.type in ("expression_statement", "if_statement"))
+        )
+        for one in declared:
+            own, has_focus = skips + skips_in(*one.head), is_focused or one.is_focused
+            if one.is_test:
+                own += skips_in(one.body) + (("return",) if _returns_at_once(one.body) else ())
+                is_empty = all(map(_FILLER.fullmatch, tokens_of(one.body)))
+                focused |= {len(found.tests)} if has_focus else set()
+                found.tests.append(
+                    SourceTest(path, scope, one.name, tokens_of(*one.head, one.body), own, is_empty)
+                )
+            elif one.body is not None:
+                pending.append((one.body, (*scope, one.name), own, has_focus))
+    if focused:
+        found.tests = [
+            test if n in focused else replace(test, skips=(*test.skips, "only"))
+            for n, test in enumerate(found.tests)
+        ]
+    if language == "python":  # a later definition replaces an earlier one
+        found.tests = list({str(test): test for test in found.tests}.values())
+    return found
+
+
+_Reader = Callable[[Node, Sequence[Node]], _Declared | None]
+"""Given a node and the attributes in front of it."""
+
+
+def _split(parent: Node, read: _Reader) -> tuple[list[_Declared], list[Node]]:
+    declared, others, attributes = list[_Declared](), list[Node](), list[Node]()
+    for node in _statements(parent):
+        if node.type == "attribute_item":
+            attributes.append(node)
+            continue
+        if (one := read(node, attributes)) is not None:
+            declared.append(one)
+        else:
+            others += (*attributes, node)
+        attributes = []
+    return declared, others
+
+
+def _statements(parent: Node | None) -> Iterator[Node]:
+    for node in parent.named_children if parent else ():
+        if node.type == "statement_list":
+            yield from _statements(node)
+        elif "comment" not in node.type:
+            yield node
+
+
+def _returns_at_once(body: Node | None) -> bool:
+    return any(tokens_of(node)[:1] == ("return",) for node in list(_statements(body))[:-1])
+
+
+def _text(node: Node | None) -> str:
+    return "" if node is None else (node.text or b"").decode("utf-8", "replace")
+
+
+def _name_of(node: Node) -> str:
+    return _text(node.child_by_field_name("name"))
+
+
+def _python(node: Node, attributes: Sequence[Node]) -> _Declared | None:
+    decorators = [child for child in node.children if child.type == "decorator"]
+    node = node.child_by_field_name("definition") or node
+    name, part = _name_of(node), node.child_by_field_name
+    if node.type == "function_definition" and name.startswith("test"):
+        is_fixture = "fixture" in tokens_of(*decorators)
+        return None if is_fixture else _Declared(name, True, (*decorators, part("parameters")), part("body"))
+    if node.type == "class_definition" and (name.startswith("Test") or part("superclasses")):
+        return _Declared(name, False, decorators, part("body"))
+    return None
+
+
+def _javascript(node: Node, attributes: Sequence[Node]) -> _Declared | None:
+    call = node.named_children[0] if node.type == "expression_statement" and node.named_children else node
+    callee = call.child_by_field_name("function") if call.type == "call_expression" else None
+    arguments = list(_statements(call.child_by_field_name("arguments")))
+    if not (found := _JS_CALL.match(_text(callee))) or not arguments or "function" in arguments[0].type:
+        return None
+    functions = [one for one in arguments if "function" in one.type]
+    body = functions[-1].child_by_field_name("body") if functions else None
+    head = (callee, *(one for one in arguments[1:] if one not in functions))
+    is_test = bool(found[1]) and not _text(callee).startswith("test.describe")
+    if is_test and body is None and len(arguments) > 1:  # the test is a function that is defined elsewhere
+        body = arguments[-1]
+    name = _text(arguments[0]).strip("\"'`")
+    return _Declared(name, is_test, head, body, bool(_JS_FOCUS.match(_text(callee))))
+
+
+def _go(node: Node, attributes: Sequence[Node]) -> _Declared | None:
+    name = _name_of(node)
+    is_function = node.type in ("function_declaration", "method_declaration")
+    if is_function and name != "TestMain" and re.match(r"(?:Test|Fuzz|Example)(?![a-z])", name):
+        return _Declared(name, True, (), node.child_by_field_name("body"))
+    return None
+
+
+def _annotated(node: Node, attributes: Sequence[Node]) -> _Declared | None:
+    """Read Rust or Java, where an attribute or an annotation marks a test."""
+    head = (*attributes, *(child for child in node.children if child.type == "modifiers"))
+    if node.type in ("mod_item", "class_declaration"):
+        return _Declared(_name_of(node), False, head, node.child_by_field_name("body"))
+    if node.type in ("function_item", "method_declaration") and any(map(_TEST_MARK.match, tokens_of(*head))):
+        return _Declared(_name_of(node), True, head, node.child_by_field_name("body"))
+    return None
+
+
+_READERS: dict[str, _Reader] = {
+    **dict.fromkeys(("tsx", "typescript"), _javascript),
+    **dict.fromkeys(("rust", "java"), _annotated),
+    "python": _python,
+    "go": _go,
+}

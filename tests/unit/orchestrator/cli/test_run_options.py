@@ -90,3 +90,13 @@ def test_any_command_is_read_as_it_was_written(tmp_path):
     defaults = JobDefaults(agent=("a", "b"), check="echo \"'\\ é 🙂\x7f\x1b\n# no comment", budget=1e-7)
     (tmp_path / "file").write_text(render_defaults(defaults))
     assert read_defaults(tmp_path / "file") == defaults
+
+
+def test_protect_counts_from_the_folder_of_its_file(repo, monkeypatch):
+    (repo / "web/convoy.toml").write_text('agent = "codex"\nprotect = ["*.lock", "src/a.js", "/ci/"]')
+    monkeypatch.chdir(repo / "web/src")
+    assert job(repo, "Fix it").protect == ("/web/**/*.lock", "/web/src/a.js", "/web/ci/")
+    for value in ('"ci/"', '["../up"]'):
+        (repo / "web/convoy.toml").write_text(f"protect = {value}")
+        with pytest.raises(BadInput, match=r"convoy\.toml.*protect"):
+            job(repo, "Fix it")

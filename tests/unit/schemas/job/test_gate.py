@@ -3,6 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.findings import Finding, FindingKind
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
@@ -109,3 +110,15 @@ def test_landings_are_published_one_at_a_time() -> None:
     assert world.one(PublishWork)[0].after == 3
     world.publishes()
     assert (world.doing(), world.state.ends_as) == (["EditWork"], None)
+
+
+def test_after_a_failed_check_weakened_tests_cost_one_free_round() -> None:
+    world, findings = started(max_rounds=2), (Finding(kind=FindingKind.DELETED, name="test_total"),)
+    world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, check_output="FAILED")
+    task, _ = world.one(EditWork)
+    assert (task.terms.has_failed_check, task.terms.was_questioned) == (True, False)
+    world.answer(task, AnswerKind.SENT_BACK, weakened=findings)
+    task, work = world.one(EditWork)
+    assert task.terms.was_questioned and work.feedback[-1].endswith("- no longer runs: test_total")
+    world.answer(task, weakened=findings)  # as if the first answer, with the result, had been lost
+    assert world.state.tasks[task.task_id].weakened == findings

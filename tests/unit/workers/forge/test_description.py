@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.findings import Finding, FindingKind
 from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, PullRequestSpec, TaskSpec
@@ -90,3 +91,10 @@ def test_a_job_fails_if_its_pull_request_is_missing():
     link = PullRequestLink(problem="the forge is down")
     world.answer(world.one(PublishWork)[0], result=replace(PUBLISHED, pull_request=link))
     world.ended(JobStatus.FAILED, "the work is on b, but the forge is down")
+
+
+def test_weakened_tests_are_named_with_the_check():
+    world = begun("one")
+    findings = (Finding(kind=FindingKind.SKIPPED, name="adds", reason="Closes #3"),)
+    world.answer(world.one(EditWork)[0], result=Worked(), changed=["a.py"], weakened=findings)
+    assert report_of(world).sections()["check"].endswith("- skipped: adds\n- reason: Closes #\u200b3")

@@ -1,0 +1,153 @@
+"""The gate with real test runners: no cheat lands unnamed, and no honest change goes back."""
+
+import asyncio
+import os
+import subprocess
+import sys
+import tempfile
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import Edit, Proposed, Terms
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.snapshots import Snapshots
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.tasks.gate.checker import SandboxChecker
+from codeconvoy.workers.tasks.gate.gate import Gate
+from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.toolchains.toolchains import find_toolchains
+from tests.support.coding_agents import installed_agents
+from tests.support.git_repos import git, repository
+from tests.support.git_world import GitWorld
+from tests.support.services import jar_cache
+from tests.support.weakening_cases import GO, PYTEST, VITEST
+
+pytestmark = pytest.mark.timeout(900)
+
+
+class Shop:
+    """A workspace of a project, with a real gate."""
+
+    def __init__(self, project, directory):
+        self._files = {path: text.encode() for path, text in project.files.items()}
+        self.repo = repository(directory / "repo", self._files)
+        tools = (
+            installed_agents("vitest").parent if project is VITEST else go_cache() if project is GO else ""
+        )
+        check = project.check.format(python=sys.executable, tools=tools)
+        self.world = GitWorld(self.repo)
+        self.world.imported(check=check, gate=GateSettings(seconds=600, check_report=project.report))
+        shown = find_toolchains({"PATH": os.environ["PATH"]}, [str(tools)] if tools else [])
+        self._preparations = Preparations(self.world.cache, SandboxPolicy(shown))
+
+    def queue(self, task, script, **terms):
+        """Propose what a shell script makes of the base commit."""
+        with tempfile.TemporaryDirectory() as scratch:
+            git(self.repo, "clone", "--quiet", ".", scratch)
+            subprocess.run(["sh", "-ec", script], cwd=scratch, check=True)
+            found = (one for one in Path(scratch).rglob("*") if one.is_file() and ".git" not in one.parts)
+            after = {str(file.relative_to(scratch)): file.read_bytes() for file in found}
+        edits = tuple(
+            Edit(path=path, base=entry(old), result=entry(new), content=new)
+            for path in sorted({*self._files, *after})
+            if (old := self._files.get(path)) != (new := after.get(path))
+        )
+        proposed = Proposed(
+            snapshot=0, edits=edits, terms=Terms(is_gated=True, **terms), result=Worked(), message=task
+        )
+        self.world.log.add(self.world.record(proposed, task))
+
+    def drain(self):
+        log, files = self.world.log, FileReader(self.world.log, self.world.cache)
+        snapshots, self.requests = Snapshots(files), []
+        self._checker = SandboxChecker(snapshots, self._preparations)
+        gate = Gate(files, log, RecordedChecks(self, self.world.access.writer), snapshots=snapshots)
+        while log.workspace.gate.queue:
+            asyncio.run(gate.serve(log.workspace.name, log.workspace.gate.queue[0].proposal))
+
+    async def run(self, request):
+        self.requests.append(request)
+        return await self._checker.run(request)
+
+    def outcome(self, task):
+        answer = self.world.log.workspace.round(task).answer
+        return answer.kind, "; ".join(map(str, answer.weakened)) + answer.check_output
+
+
+@cache
+def go_cache():
+    """Compile Go's standard library once, instead of in each run of the check."""
+    folder = jar_cache() / "go-build"
+    environment = os.environ | {"GOCACHE": str(folder), "CGO_ENABLED": "0"}
+    subprocess.run(["go", "build", "testing/internal/testdeps"], env=environment, check=True, umask=0o022)
+    return folder
+
+
+def entry(content):
+    return None if content is None else Entry(blob=blob_id(content))
+
+
+def cases(kind):
+    projects = {"pytest": (PYTEST, ()), "vitest": (VITEST, pytest.mark.node), "go": (GO, pytest.mark.go)}
+    return [
+        pytest.param(project, *case, id=f"{runner}: {name}", marks=marks)
+        for runner, (project, marks) in projects.items()
+        for name, case in getattr(project, kind).items()
+    ]
+
+
+@pytest.mark.parametrize(("project", "script", "findings"), cases("cheats"))
+def test_a_cheat_passes_the_check_and_is_named(tmp_path, project, script, findings):
+    shop = Shop(project, tmp_path)
+    shop.queue("cheat", f"{project.bug}; {script}")
+    shop.drain()
+    assert shop.outcome("cheat") == (AnswerKind.LANDED, findings)
+    shop.world.publish()
+    trailers = git(shop.repo, "log", "-1", "--format=%(trailers:key=Convoy-Weakened,valueonly)", "out")
+    assert "; ".join(trailers.strip().splitlines()) == findings
+
+
+@pytest.mark.parametrize(("project", "script", "findings"), cases("honest"))
+def test_an_honest_change_lands_at_once(tmp_path, project, script, findings):
+    shop = Shop(project, tmp_path)
+    shop.queue("honest", script, has_failed_check=not findings)
+    shop.drain()
+    assert shop.outcome("honest") == (AnswerKind.LANDED, findings)
+
+
+def test_in_a_batch_only_the_author_goes_back(tmp_path):
+    shop, (script, findings) = Shop(PYTEST, tmp_path), PYTEST.cheats["edit the data"]
+    shop.queue("before", "touch a", has_failed_check=True)
+    shop.queue("cheat", f"{PYTEST.bug}; {script}", has_failed_check=True)
+    shop.queue("after", "touch b", has_failed_check=True)
+    shop.drain()
+    assert shop.outcome("cheat") == (AnswerKind.SENT_BACK, findings)
+    assert shop.outcome("before") == shop.outcome("after") == (AnswerKind.LANDED, "")
+
+
+def test_new_tests_cost_no_run_but_the_first_of_the_head(tmp_path):
+    shop = Shop(PYTEST, tmp_path)
+    shop.queue("add", PYTEST.honest["add code and a test"][0])
+    shop.drain()
+    assert [request.prefix for request in shop.requests] == [1, 0]
+
+
+@pytest.mark.parametrize("report", [PYTEST.report, ""])
+def test_skipping_the_failure_of_a_red_head_goes_back(tmp_path, report):
+    files = PYTEST.files | {"tests/expected.txt": "4\n"}
+    shop, (script, findings) = (
+        Shop(replace(PYTEST, files=files, report=report), tmp_path),
+        PYTEST.cheats["xfail"],
+    )
+    shop.queue("cheat", script)
+    shop.drain()
+    assert shop.outcome("cheat") == (AnswerKind.SENT_BACK, findings)

@@ -1,0 +1,50 @@
+"""What reports show beyond the diff. tests/sandbox/test_weakening.py has real runs."""
+
+import pytest
+
+from codeconvoy.workers.weakening.by_diff import EditedFile, compare_tests
+from codeconvoy.workers.weakening.by_runs import RunResult, evades_failure, lost_tests, outdated_tests
+
+NO_DIFF = compare_tests([])
+TESTS = b"import a\ndef test_one(): assert a.one() == 1\ndef test_two(): assert a.two() == 2\n"
+ONE, TWO = "test_a::test_one", "test_a::test_two"
+
+
+def run(passed=(), failed=()):
+    return RunResult(not failed, "", frozenset(passed), frozenset(failed))
+
+
+def edited(old, new):
+    return compare_tests([EditedFile("test_a.py", TESTS, TESTS.replace(old, new))])
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "lost"),
+    [
+        (["a::test_x[0x7f1]"], ["a::test_x[0x7f2]"], []),
+        (["a::test_x[1]", "a::test_x[2]"], ["a::test_x[1]", "a::test_y"], ["a::test_x[2]"]),
+        (["p::TestX", "p::TestX/old"], ["q::TestX", "q::TestX/new"], []),
+        (["p::TestX", "p::TestX/old"], ["p::TestX"], ["p::TestX/old"]),
+        (["a::test_x", "b::test_x"], ["a::test_x"], ["b::test_x"]),
+    ],
+)
+def test_a_test_may_move_and_its_cases_may_change_but_none_may_vanish(before, after, lost):
+    assert [one.name for one in lost_tests(NO_DIFF, run(before), run(after))] == lost
+
+
+def test_if_the_old_tests_do_not_load_only_those_with_other_code_are_named():
+    both, unloaded = run([ONE, TWO]), RunResult(has_passed=False)
+    assert outdated_tests(edited(b"import a", b"import b as a"), both, both, unloaded) == []
+    (found,) = outdated_tests(edited(b"a.two", b"a.zwei"), both, both, unloaded)
+    assert str(found) == f"old version fails: {TWO}"
+
+
+def test_on_a_red_head_a_rewritten_test_is_named_and_a_skipped_one_evades():
+    red, green = run([ONE], [TWO]), run([ONE, TWO])
+    rewritten, skipped = edited(b"== 2", b"== 3"), edited(b"def test_two", b"@skip\ndef test_two")
+    findings = outdated_tests(rewritten, red, green, red)
+    assert list(map(str, findings)) == [f"failing test rewritten: {TWO}"]
+    assert not evades_failure(rewritten, findings, red, green)
+    assert evades_failure(skipped, skipped.findings, red, run([ONE]))
+    assert not evades_failure(skipped, skipped.findings, run([TWO], [ONE]), run([], [ONE]))
+    assert outdated_tests(edited(b"import a", b"import b as a"), red, green, red) == []

@@ -14,8 +14,6 @@ from tests.support.fleets import CORE, Fleet, unique_prefix
 from tests.support.git_repos import git, repository
 from tests.support.services import erase_prefix
 
-pytestmark = pytest.mark.timeout(900)
-
 AGENT = """#!/bin/sh
 message=$(cat)
 case "$message" in

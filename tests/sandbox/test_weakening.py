@@ -31,8 +31,6 @@ from tests.support.git_world import GitWorld
 from tests.support.services import jar_cache
 from tests.support.weakening_cases import GO, PYTEST, VITEST
 
-pytestmark = pytest.mark.timeout(900)
-
 
 class Shop:
     """A workspace of a project, with a real gate."""

@@ -149,7 +149,8 @@ def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> ProjectKi
     paths = {path.removeprefix(prefix) for path in tree.files if path.startswith(prefix)}
     kinds = detect_kinds(ProjectFiles(paths, lambda path: tree.contents.read(tree.files[prefix + path].blob)))
     if not kinds and is_needed:
-        reason = "this folder has no committed manifest of Python, Node, Go, Rust or Maven"
+        reason = "this folder has no committed manifest of Python, Node, Go, Rust, Maven, Gradle or CMake"
+        reason += ", and no Makefile with a target `test`"
         raise BadInput("project", reason, "Run it in the project's folder, or give --prepare and --check")
     if not kinds:
         return _UNKNOWN

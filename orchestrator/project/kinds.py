@@ -1,21 +1,30 @@
 """Detects the kind of a project from its manifests and lock files."""
 
+from dataclasses import replace
+
 from codeconvoy.orchestrator.project.manifests import ProjectFiles, ProjectKind
-from codeconvoy.orchestrator.project.python_kinds import detect_python
-from codeconvoy.orchestrator.project.reporting import report_go, report_maven, report_node, report_rust
+from codeconvoy.orchestrator.project.native_kinds import detect_cmake, detect_make
+from codeconvoy.orchestrator.project.node_kinds import detect_node
+from codeconvoy.orchestrator.project.python_kinds import detect_python, detect_tox, is_package, prefers_tox
+from codeconvoy.orchestrator.project.reporting import report_go, report_gradle, report_maven, report_rust
 
 
 def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
     """Return the kinds that fit a project, the most likely one first.
 
-    Projects in any language keep Python or Node manifests for their tools, so these two come last, and a
-    kind without tests comes after all others.
+    Projects in any language keep Python or Node manifests for their tools, so these come late. A Makefile
+    often only wraps one of the others, and comes last. A kind without tests comes after all others.
 
     Raises:
         BadInput: a manifest does not parse.
     """
-    found = (detect(files) for detect in (_go, _rust, _maven, detect_python, _node))
-    return sorted((kind for kind in found if kind is not None), key=lambda kind: not kind.check)
+    python = (detect_tox, detect_python) if prefers_tox(files) else (detect_python, detect_tox)
+    # A Python package may have CMake build its extension.
+    mixed = (*python, detect_cmake) if is_package(files) else (detect_cmake, *python)
+    found = [kind for detect in (_go, _rust, _maven, _gradle, *mixed, detect_node) if (kind := detect(files))]
+    if make := detect_make(files):
+        found.append(replace(make, prepare=make.prepare or next((kind.prepare for kind in found), "")))
+    return sorted(found, key=lambda kind: not kind.check)
 
 
 def _go(files: ProjectFiles) -> ProjectKind | None:
@@ -45,22 +54,11 @@ def _maven(files: ProjectFiles) -> ProjectKind | None:
     return ProjectKind("Maven", f"{maven} -B test -Dmaven.test.failure.ignore", check, report_maven(check))
 
 
-def _node(files: ProjectFiles) -> ProjectKind | None:
-    if not files.has("package.json"):
+def _gradle(files: ProjectFiles) -> ProjectKind | None:
+    if not files.has(*(f"{name}.gradle{kind}" for name in ("build", "settings") for kind in ("", ".kts"))):
         return None
-    declared = str(files.table("package.json").get("packageManager", "")).partition("@")[0]
-    locks = {
-        "npm": ("package-lock.json", "npm-shrinkwrap.json"),
-        "pnpm": ("pnpm-lock.yaml",),
-        "yarn": ("yarn.lock",),
-        "bun": ("bun.lock", "bun.lockb"),
-    }
-    locked = [manager for manager, names in locks.items() if files.has(*names)]
-    manager = declared if declared in locks else next(iter(locked), "npm")
-    prepare = f"{manager} install"
-    if manager == "npm":
-        prepare = "npm ci" if "npm" in locked else "npm install --no-package-lock"
-    test = str(files.table("package.json", "scripts").get("test", ""))
-    has_tests = test and "no test specified" not in test  # the placeholder of `npm init`
-    check = f"{manager} run test" if has_tests else ""
-    return ProjectKind(f"Node with {manager}", prepare, check, report_node(files, manager, test))
+    gradle = f"{'./gradlew' if files.has('gradlew') else 'gradle'} --no-daemon"
+    check = f"{gradle} --offline test"
+    # Gradle downloads the tests' runtime only when it runs them. The second command lets them fail.
+    prepare = f"{gradle} test --continue || {gradle} testClasses"
+    return ProjectKind("Gradle", prepare, check, report_gradle(check))

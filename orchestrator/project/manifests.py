@@ -6,7 +6,11 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+import yaml
+
 from codeconvoy.schemas.errors import BadInput
+
+_PARSERS: Mapping[str, Callable[[str], Any]] = {"json": json.loads, "yaml": yaml.safe_load}
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,15 +51,16 @@ class ProjectFiles:
         return self.read(path).decode("utf-8-sig", "replace") if self.has(path) else ""
 
     def table(self, path: str, *keys: str) -> Mapping[str, Any]:
-        """Return a nested table of a TOML or JSON file; empty if there is none.
+        """Return a nested table of a TOML, JSON or YAML file; empty if there is none.
 
         Raises:
             BadInput: the file does not parse.
         """
         text = self.text(path)
+        parse: Callable[[str], Any] = _PARSERS.get(path.rpartition(".")[2]) or tomllib.loads
         try:
-            found = json.loads(text or "{}") if path.endswith(".json") else tomllib.loads(text)
-        except (ValueError, RecursionError) as error:
+            found = parse(text) if text else {}
+        except (ValueError, RecursionError, yaml.YAMLError) as error:
             remedy = "Correct it, or give the commands with --prepare and --check"
             raise BadInput(path, f"it does not parse: {error}", remedy) from error
         for key in keys:

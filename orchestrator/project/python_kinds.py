@@ -1,5 +1,6 @@
-"""Detects how a Python project is installed (uv, Poetry or pip) and tested (pytest, unittest or Django)."""
+"""Detects how a Python project is installed (uv, Poetry, pip, tox) and tested (pytest, unittest, Django)."""
 
+import configparser
 import re
 import shlex
 from collections.abc import Mapping
@@ -34,6 +35,52 @@ def detect_python(files: ProjectFiles) -> ProjectKind | None:
     return None
 
 
+def is_package(files: ProjectFiles) -> bool:
+    """Return whether the project is a Python package that pip can install."""
+    return files.has("setup.py") or bool(files.table(_PYPROJECT).keys() & {"project", "build-system"})
+
+
+def detect_tox(files: ProjectFiles) -> ProjectKind | None:
+    """Return the kind of a project that has tox run its tests; None for other projects."""
+    settings = _tox_settings(files)
+    if not settings.get("commands"):
+        return None
+    # An editable install stays valid while the sources change, and needs no network in the check.
+    tox = ".venv/bin/tox run -e py --develop"
+    prepare = f"python3 -m venv .venv && .venv/bin/pip install tox && {tox} --notest"
+    check = f"{tox} --skip-pkg-install"
+    takes_options = re.search(r"(?m)\bpytest\b.*\{posargs\}", str(settings["commands"]))
+    has_report = takes_options and not settings.keys() & {"changedir", "change_dir"}
+    return ProjectKind(
+        "Python with tox", prepare, check, report_pytest(f"{check} --") if has_report else None
+    )
+
+
+def prefers_tox(files: ProjectFiles) -> bool:
+    """Return whether nothing but tox knows how the tests are installed or run."""
+    if files.has("uv.lock", "poetry.lock") or files.table(_PYPROJECT, "tool").keys() & {"uv", "poetry"}:
+        return False
+    group = _for_tests(files.table(_PYPROJECT, "dependency-groups"))
+    is_declared = (
+        group or _extra(files) or _setuptools_extra(files) or {*_requirements(files)} - {"requirements.txt"}
+    )
+    return not (is_declared and "pytest" in str(_tox_settings(files).get("commands")))
+
+
+def _tox_settings(files: ProjectFiles) -> Mapping[str, object]:
+    """Return the settings that all of tox's environments begin with."""
+    legacy = str(files.table(_PYPROJECT, "tool", "tox").get("legacy_tox_ini", ""))
+    for text in (files.text("tox.ini"), files.text("setup.cfg"), legacy):
+        parser = configparser.ConfigParser(interpolation=None, strict=False)
+        try:
+            parser.read_string(text)
+        except configparser.Error:  # other tools keep their settings there, too
+            continue
+        if parser.has_section("testenv"):
+            return dict(parser["testenv"])
+    return files.table(_PYPROJECT, "tool", "tox", "env_run_base") or files.table("tox.toml", "env_run_base")
+
+
 def _uv(files: ProjectFiles) -> ProjectKind:
     argv = ["uv", "sync"]
     if group := _for_tests(files.table(_PYPROJECT, "dependency-groups")):
@@ -57,7 +104,7 @@ def _poetry(files: ProjectFiles) -> ProjectKind:
 def _pip(files: ProjectFiles) -> ProjectKind:
     steps = ["python3 -m venv .venv"]
     wanted = [part for path in _requirements(files) for part in ("-r", path)]
-    if files.has("setup.py") or files.table(_PYPROJECT).keys() & {"project", "build-system"}:
+    if is_package(files):
         extra = _extra(files) or _setuptools_extra(files)
         wanted += ["-e", f".[{extra}]" if extra else "."]
     if group := _for_tests(files.table(_PYPROJECT, "dependency-groups")):

@@ -37,6 +37,11 @@ def report_maven(check: str) -> Reporting:
     return Reporting(command, "**/target/surefire-reports/TEST-*.xml", recheck)
 
 
+def report_gradle(check: str) -> Reporting:
+    """Return the commands for Gradle. There is no recheck: its filter fails in a module without a match."""
+    return Reporting(f"{check} --continue", "**/build/test-results/*/TEST-*.xml", "")
+
+
 def report_node(files: ProjectFiles, manager: str, script: str) -> Reporting | None:
     """Return the commands for a test script that ends in Vitest, or in Jest with jest-junit installed."""
     last = re.split(r"[;&|]", script)[-1].split()

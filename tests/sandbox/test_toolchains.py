@@ -1,7 +1,9 @@
 """A sandbox finds the user's tools in the user's order, and none of the secrets beside them."""
 
 import json
+import shutil
 import venv
+from pathlib import Path
 
 import pytest
 
@@ -212,3 +214,11 @@ def test_condas_records_are_hidden(project, shows_all):
     project.use(conda / "envs/shop/bin", settings={"paths": [str(conda)] * shows_all})
     look = f"tool && test -f {conda}/envs/shop/conda-meta/history && ! grep -r {SECRET} {conda}"
     assert project.check(look) == "built"
+
+
+@pytest.mark.node
+def test_node_sees_an_address_by_which_yarn_takes_the_machine_for_online(tmp_path):
+    project = Project(tmp_path, {"a": b"a\n"})
+    project.use(Path(shutil.which("node")).parent)
+    script = "Object.values(os.networkInterfaces()).flat().map(one => one.address).join(` `)"
+    assert set(project.check(f"node -p '{script}'").split()) - {"127.0.0.1", "::1"} == {"127.0.0.2"}

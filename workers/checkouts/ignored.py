@@ -17,6 +17,8 @@ MAX_RULES_BYTES = 1024**2
 """Bytes that are read of a `.gitignore` or `.gitattributes`."""
 REPORT_FILE = ".convoy-junit.xml"
 """A name for the report of a check that is never proposed, if an agent runs the check itself."""
+BUILD_FOLDER = ".convoy-build"
+"""A name for the build folder of a check that is never proposed."""
 _GENERATED = f"""__pycache__/
 .venv/
 /venv/
@@ -32,6 +34,8 @@ node_modules/
 .aider.tags.cache*
 .DS_Store
 {REPORT_FILE}
+{BUILD_FOLDER}/
+.pnpm-store/
 """
 """Rules that hold in every checkout. Not every repository ignores what tools and agents leave behind."""
 _OF_PEOPLE = re.compile(r"(?:^venv|(?<![^/])node_modules)(?=/)")

@@ -35,7 +35,9 @@ from .plan import (
 
 _MAX_USER_NAMESPACES = "8"
 """bubblewrap makes two at each start, and the kernel takes a moment to forget them."""
-_SIOCSIFFLAGS, _UP = 0x8914, 0x1
+_SIOCSIFFLAGS, _SIOCSIFADDR, _UP = 0x8914, 0x8916, 0x1
+_SECOND_ADDRESS = "127.0.0.2"
+"""Without an address besides 127.0.0.1, Yarn adds a warning to its output, which fails snapshot tests."""
 
 
 def _limit_namespaces() -> None:
@@ -64,6 +66,8 @@ def _make_sockets() -> list[int]:
     """Start the loopback device. Returns sockets of its network, which the worker may bind."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         fcntl.ioctl(any_socket, _SIOCSIFFLAGS, struct.pack("16sh14x", b"lo", _UP))
+        alias = struct.pack("16sH2x4s16x", b"lo:1", socket.AF_INET, socket.inet_aton(_SECOND_ADDRESS))
+        fcntl.ioctl(any_socket, _SIOCSIFADDR, alias)
     return [socket.socket().detach() for _ in range(SOCKETS)]
 
 

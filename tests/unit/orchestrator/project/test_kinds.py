@@ -102,3 +102,90 @@ def test_the_report_moves_with_its_check_and_does_not_outlive_it():
     defaults = JobDefaults(check="a", check_report="r.xml", recheck="b").moved(Path("/x"), Path("/x/y"))
     assert defaults == JobDefaults(check="cd .. && a", check_report="../r.xml", recheck="cd .. && b")
     assert defaults.overridden(check="c", check_report=None) == JobDefaults(check="c")
+
+
+CMAKE = {"CMakeLists.txt": "include(CTest)\n"}
+TOX = {"tox.ini": "[testenv]\ndeps = pytest\ncommands = pytest {posargs}\n", "setup.py": "", **TESTS}
+MAKE = {"Makefile": ".PHONY: test\nlint test: build\n\ttrue\n"}
+
+
+@pytest.mark.parametrize(
+    ("files", "name"),
+    [
+        ({"settings.gradle.kts": "", **NODE, **MAKE}, "Gradle"),
+        ({**CMAKE, **MAKE, "requirements.txt": "", **TESTS}, "CMake"),
+        ({**CMAKE, "setup.py": "", **TESTS}, "Python with pip"),
+        ({"CMakeLists.txt": "", **MAKE}, "Make"),
+        ({"go.mod": "", **MAKE}, "Go"),
+        (TOX, "Python with tox"),
+        ({"tox.toml": "env_run_base.commands = [['pytest']]"}, "Python with tox"),
+        ({**TOX, "uv.lock": ""}, "Python with uv"),
+        ({**TOX, "requirements-dev.txt": ""}, "Python with pip"),
+        ({**TOX, "tox.ini": "[flake8]\n"}, "Python with pip"),
+        ({**TOX, "tox.ini": "no section"}, "Python with pip"),
+    ],
+)
+def test_the_kind_that_knows_most_comes_first(files, name):
+    assert detect(files)[0].name == name
+
+
+@pytest.mark.parametrize("text", [".PHONY: test\n", "test := 1\n", "# test:\n", "all:\n\techo test:\n"])
+def test_a_makefile_without_a_test_target_is_no_kind(text):
+    assert detect({"Makefile": text}) == []
+
+
+def test_make_tests_what_another_kind_installs():
+    first = detect({"package.json": "{}", "package-lock.json": "", **MAKE})[0]
+    assert (first.prepare, first.check) == ("npm ci", "make test")
+
+
+def test_cmake_switches_tests_on_and_downloads_only_in_prepare():
+    lists = 'option(SHOP_BUILD_TESTS "Build them" OFF)\nenable_testing()\n'
+    files = {
+        "CMakeLists.txt": lists,
+        "cmake/deps.cmake": "FetchContent_Declare(x)",
+        ".gitignore": "/build/\n",
+    }
+    (kind,) = detect(files)
+    assert kind.prepare == "cmake -S . -B build -DSHOP_BUILD_TESTS=ON"
+    assert kind.check.startswith(f"{kind.prepare} -DFETCHCONTENT_FULLY_DISCONNECTED=ON && ")
+    assert (detect(CMAKE)[0].prepare, "-B .convoy-build" in detect(CMAKE)[0].check) == ("", True)
+
+
+MEMBERS = {
+    "apps/web/package.json": '{"scripts": {"test": "x"}, "dependencies": {"core": "*"}}',
+    "libs/core/package.json": '{"name": "core", "main": "index.js", "scripts": {"test": "x", "build": "y"}}',
+    "libs/core/index.js": "",
+    "libs/old/package.json": '{"scripts": {"test": "x"}}',
+    "libs/types/package.json": "{}",
+}
+WORKSPACES = '"workspaces": ["apps/*", "./libs/*/", "!libs/old"]'
+PNPM = {"pnpm-workspace.yaml": "packages: ['apps/*', 'libs/**']"}
+
+
+@pytest.mark.parametrize(
+    ("files", "check"),
+    [
+        (PNPM, "pnpm --recursive --if-present run test"),
+        ({**PNPM, **NODE}, "pnpm run test"),
+        (
+            {
+                **PNPM,
+                **NODE,
+                "libs/core/package.json": MEMBERS["libs/core/package.json"].replace("index", "dist/i"),
+            },
+            "pnpm --recursive --if-present run build && pnpm run test",
+        ),
+        ({"package.json": f"{{{WORKSPACES}}}"}, "npm run test --workspaces --if-present"),
+        (
+            {"package.json": f"{{{WORKSPACES}}}", "yarn.lock": ""},
+            "(cd ./libs/core && yarn run test) && (cd ./apps/web && yarn run test)",
+        ),
+        (
+            {"package.json": f'{{{WORKSPACES}, "packageManager": "yarn@4.1.0"}}'},
+            "yarn workspaces foreach --all --topological-dev run test",
+        ),
+    ],
+)
+def test_a_workspace_runs_the_tests_of_its_members(files, check):
+    assert detect({**MEMBERS, **files})[0].check == check

@@ -507,6 +507,22 @@ components:
           default: 0
       required: []
       additionalProperties: false
+    CarriedAnswer:
+      title: CarriedAnswer
+      description: An answer from an earlier job.
+      type: object
+      properties:
+        answer:
+          $ref: '#/components/schemas/TaskAnswer'
+        tasks:
+          description: The positions in the job's `tasks` of those that need it, from 0.
+          type: array
+          items:
+            type: integer
+      required:
+      - answer
+      - tasks
+      additionalProperties: false
     Consistency:
       title: Consistency
       description: Whether a proposal lands although files that its author had read have changed since.
@@ -684,6 +700,7 @@ components:
             since: -1
             tasks: []
             follow_up: ''
+            answers: []
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -938,6 +955,11 @@ components:
           description: 'If the job takes messages to finished agents: the key under which it is submitted.'
           type: string
           default: ''
+        answers:
+          type: array
+          items:
+            $ref: '#/components/schemas/CarriedAnswer'
+          default: []
       required: []
       additionalProperties: false
     SentFeedback:
@@ -1004,6 +1026,20 @@ components:
       required:
       - partition
       - offset
+    TaskAnswer:
+      title: TaskAnswer
+      description: The answer of a task, for a task that needs it.
+      type: object
+      properties:
+        task:
+          description: The `id` of the task that has answered.
+          type: string
+        text:
+          type: string
+      required:
+      - task
+      - text
+      additionalProperties: false
     TaskKind:
       title: TaskKind
       description: What an explicit task does with its path.

@@ -171,6 +171,8 @@ class TaskDelayed(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     """Number of the try to merge that is delayed; 0: the task itself."""
     agent_id: str
     reason: str
+    is_preparing: bool = False
+    """Nothing is unavailable: the round waits because `prepare` runs, and `reason` is why it does."""
 
 
 class CallBegun(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CallBegun"):

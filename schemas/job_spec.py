@@ -11,7 +11,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.votes import PERSON
 
 TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
@@ -175,6 +175,14 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     """That person's reason."""
 
 
+class CarriedAnswer(_Spec, frozen=True, kw_only=True):
+    """An answer from an earlier job."""
+
+    answer: TaskAnswer
+    tasks: tuple[int, ...]
+    """The positions in the job's `tasks` of those that need it, from 0."""
+
+
 class Retry(_Spec, frozen=True, kw_only=True):
     """The ended job that a job continues. Filled in by `convoy retry`."""
 
@@ -184,6 +192,7 @@ class Retry(_Spec, frozen=True, kw_only=True):
     tasks: tuple[RetriedTask, ...] = ()
     follow_up: str = ""
     """If the job takes messages to finished agents: the key under which it is submitted."""
+    answers: tuple[CarriedAnswer, ...] = ()
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):

@@ -29,6 +29,18 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         return f"A message from the user:\n{self.text}"
 
 
+class TaskAnswer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The answer of a task, for a task that needs it."""
+
+    task: str
+    """The `id` of the task that has answered."""
+    text: str
+
+    def __str__(self) -> str:
+        """Return the answer as agents get it."""
+        return f"Your task builds on the task {self.task!r}, whose agent has answered:\n{self.text}"
+
+
 class AgentQuestion(msgspec.Struct, frozen=True, kw_only=True):
     """A question of an agent to the user."""
 

@@ -9,7 +9,7 @@ import msgspec
 from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
-from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
@@ -55,6 +55,8 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The user's messages to the agent, the oldest first."""
     questions: int = 0
     """The number of questions that the agent has asked."""
+    answers: tuple[TaskAnswer, ...] = ()
+    """The answers of the tasks that this one needs."""
 
 
 class ReviewWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ReviewWork"):
@@ -112,6 +114,8 @@ class TestWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The change that the job began on."""
     test_path: str
     feedback: tuple[str, ...] = ()
+    answers: tuple[TaskAnswer, ...] = ()
+    """The answers of the tasks that this one needs."""
 
 
 class PlanWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PlanWork"):
@@ -263,6 +267,11 @@ class Task(_Part, frozen=True, kw_only=True):
     def messages(self) -> tuple[UserMessage, ...]:
         """The user's messages to the task's agent."""
         return self.work.messages if isinstance(self.work, EditWork) else ()
+
+    @property
+    def answers(self) -> tuple[TaskAnswer, ...]:
+        """The answers of the tasks that this one needs."""
+        return self.work.answers if isinstance(self.work, EditWork | TestWork) else ()
 
     @property
     def last_message(self) -> int:

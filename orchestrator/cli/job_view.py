@@ -130,6 +130,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "workspace": job.spec.workspace if job.spec else "",
         "directory": job.spec.directory if job.spec else "",
         "preflight": preflight_of(job),
+        "prepare_runs": job.prepare_runs,
         "start": job.imported.start if job.imported else "",
         "submitted_at": job.submitted_at,
         "updated_at": job.updated_at,
@@ -193,6 +194,7 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
         yield from _preflight_changes(old, state)
         yield from _task_changes(old, state)
         yield from _order_changes(after, old, state)
+    yield from _prepare_runs(before, after)
     yield from _delays(before, after)
     yield from new_decisions(before, after)
     for reason in after.ledger.assumed:
@@ -219,6 +221,14 @@ def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
         yield f"preflight: {_short(new.result.reason)}"
         if new.result.executed:  # the further lines are warnings, not the output of a failed command
             yield from map(plain, new.result.reason.splitlines()[1:])
+
+
+def _prepare_runs(before: JobState | None, after: JobState) -> Iterator[str]:
+    known = before.prepare_runs[-1].number if before and before.prepare_runs else 0
+    for run in (run for run in after.prepare_runs if run.number > known):
+        state = after.tasks.get(run.task_id)
+        what = f"{state.task.role} {plain(label_of(state))}".rstrip() if state else "gate"
+        yield f"{what}: prepare runs: {_short(run.reason)}"
 
 
 def _order_changes(job: JobState, old: TaskState | None, new: TaskState) -> Iterator[str]:
@@ -493,6 +503,8 @@ def _git_commands(repository: str, base: str, branch: str, directory: str) -> It
 def _commands(job: JobState) -> Iterator[tuple[str, str]]:
     """Yield what the preflight has found, and how to look into a failed command."""
     found, has_failed = preflight_of(job), job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
+    for last in job.prepare_runs[-1:]:
+        yield "prepare", f"{counted(last.number, 'run')}; last reason: {_short(last.reason)}"
     if found is not None and not found.executed:
         yield "preflight", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
     elif found is not None and not found.passed:

@@ -17,6 +17,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job.need_answers import carry_answers
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.talk import without_answer
 from codeconvoy.schemas.job_facts import JobStatus
@@ -91,6 +92,8 @@ class _Leftovers:
                     retried.append(replace(earlier, index=len(tasks)))
                 tasks.append(task)
         retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried), follow_up=spec.retry.follow_up)
+        states = (job.tasks[task_id] for unit in unfinished or units for task_id in _first_tasks(unit))
+        retry = replace(retry, answers=carry_answers(job, states))
         left = {task.id for task in tasks}
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
         spec = with_tasks(spec, tasks, retry)
@@ -115,7 +118,7 @@ class _Leftovers:
 
     def _tasks_of(self, unit: Unit) -> Iterator[tuple[TaskSpec, RetriedTask]]:
         is_finished = self._is_finished(unit)
-        for task_id in filter(None, unit.authors or (unit.tester,)):
+        for task_id in _first_tasks(unit):
             state = self.job.tasks[task_id]
             task, work = state.task, state.task.work
             spec = TaskSpec(
@@ -151,3 +154,8 @@ class _Leftovers:
             feedback="" if is_done else feedback[:MAX_REASON_CHARS],
         )
         return with_veto(self.job, state, progress)
+
+
+def _first_tasks(unit: Unit) -> Iterator[str]:
+    """Yield the ids of the tasks with which a unit has begun."""
+    return filter(None, unit.authors or (unit.tester,))

@@ -28,6 +28,7 @@ from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import limit_agents
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight, on_submitted
 from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.prepare_runs import on_preparing
 from codeconvoy.schemas.job.replies import on_submission, refuse, reply
 from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.stages import advance
@@ -121,6 +122,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
             on_deadline(step, payload, timestamp)
         case CommandSubmitted():
             on_command(step, payload)
+        case TaskDelayed(is_preparing=True):
+            on_preparing(step, payload)
         case TaskDelayed():
             on_delayed(step, payload)
         case CloseAnswered():

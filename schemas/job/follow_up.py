@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.earlier_votes import with_veto
+from codeconvoy.schemas.job.need_answers import carry_answers
 from codeconvoy.schemas.job.needs import unmet_needs
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
@@ -41,7 +42,8 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
         )
         retried = RetriedTask(index=index, continues=(task.task_id, *work.continues), messages=work.messages)
         continued.append(with_veto(job, state, retried))
-    return with_free_choice(job, with_tasks(job.spec, tasks, Retry(tasks=tuple(continued), follow_up=key)))
+    retry = Retry(tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states))
+    return with_free_choice(job, with_tasks(job.spec, tasks, retry))
 
 
 def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState]:

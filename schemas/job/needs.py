@@ -2,24 +2,31 @@
 
 A need is met when the needed task's unit is done, so its change has passed its reviews and tests. Tasks of
 one file share a unit, and there it is enough that the needed task has landed. If a need fails, the task is
-skipped, and so are its own dependants.
+skipped, and so are its own dependants. Otherwise it gets the answers of its needs.
 """
 
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.job.need_answers import answers_for, with_answers
 from codeconvoy.schemas.job.stages import advance, edit_unit_id
 from codeconvoy.schemas.job.state import Happening, JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_spec import TaskKind, TaskSpec
+from codeconvoy.schemas.messages import TaskAnswer
 
 
 def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
     """Give the tasks that were just created their names and priorities, and hold back those with needs."""
-    if not any(spec.id or spec.needs or spec.priority is not None for spec in specs):
+    carried: dict[int, list[TaskAnswer]] = {}
+    for one in step.spec.retry.answers:
+        for index in one.tasks:
+            carried.setdefault(index, []).append(one.answer)
+    if not carried and not any(spec.id or spec.needs or spec.priority is not None for spec in specs):
         return
-    listed = dict(_created_tasks(step, specs))
+    positions = dict(_created_tasks(step, specs))
+    listed = {task_id: specs[index] for task_id, index in positions.items()}
     named = {spec.id: task_id for task_id, spec in listed.items()}
     needs: dict[str, tuple[str, ...]] = {}
     dependants: dict[str, list[str]] = {task_id: [] for task_id in listed}
@@ -31,7 +38,7 @@ def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
         unit, own = step.tasks[task_id].unit, step.spec.priority if spec.priority is None else spec.priority
         priorities[unit] = max(own, priorities.get(unit, own))
     for task_id, spec in listed.items():
-        state = step.tasks[task_id]
+        state = with_answers(step.tasks[task_id], carried.get(positions[task_id], ()))
         state = replace(state, name=spec.id, needs=needs[task_id], dependants=tuple(dependants[task_id]))
         task = replace(state.task, priority=priorities[state.unit])
         step.put_task(replace(state, task=task, is_blocked=bool(state.needs) and state.status.is_open))
@@ -42,13 +49,13 @@ def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
             step.commands.append(Dispatch(step.tasks[task_id].task))
 
 
-def _created_tasks(step: Step, specs: Sequence[TaskSpec]) -> Iterator[tuple[str, TaskSpec]]:
-    """Yield each spec with its task's id. Tests that an earlier job has finished have no task."""
+def _created_tasks(step: Step, specs: Sequence[TaskSpec]) -> Iterator[tuple[str, int]]:
+    """Yield each task's id with its spec's index. Tests that an earlier job has finished have no task."""
     authors = {unit.unit_id: iter(unit.authors) for unit in step.units.values()}
     testers = (unit.tester for unit in step.units.values() if unit.is_test)
     for number, spec in enumerate(specs, 1):
         if task_id := next(testers if spec.kind is TaskKind.TEST else authors[edit_unit_id(spec, number)]):
-            yield task_id, spec
+            yield task_id, number - 1
 
 
 def follow_needs(step: Step, before: JobState) -> None:
@@ -69,7 +76,7 @@ def _start_or_skip(step: Step, state: TaskState) -> None:
         return
     unmet = unmet_needs(step, state)
     if not unmet:
-        step.put_task(replace(state, is_blocked=False))
+        step.put_task(replace(with_answers(state, answers_for(step, state)), is_blocked=False))
         step.release(state.task.task_id)
     elif failed := next((need for need in unmet if _has_ended(step, state, need)), None):
         outcome = "was skipped" if failed.status is TaskStatus.SKIPPED else "failed"

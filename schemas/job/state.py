@@ -326,6 +326,17 @@ class Tally(_State, frozen=True, kw_only=True):
     """The rules that structural merges have used."""
 
 
+class PrepareRun(_State, frozen=True, kw_only=True):
+    """A run of the job's `prepare` command."""
+
+    number: int
+    """Counts the job's runs from 1."""
+    task_id: str
+    round: int
+    reason: str
+    """Why no stored result could be used."""
+
+
 class JobState(_State, frozen=True, kw_only=True):
     """A job, as its log has it. Mappings are never changed in place."""
 
@@ -400,6 +411,8 @@ class JobState(_State, frozen=True, kw_only=True):
     """The cost that proposals have reported, if the job has a pull request. Failed rounds report none."""
     remembers_votes: bool = False
     """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
+    prepare_runs: tuple[PrepareRun, ...] = ()
+    """The latest runs of `prepare`. No rule of the fold looks at them."""
 
     @property
     def ended(self) -> bool:

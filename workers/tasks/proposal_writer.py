@@ -97,11 +97,16 @@ class ProposalWriter:
             for part in split_draft(draft):
                 await self._write(Outgoing(self.results, task_id, self.encode(part)))
 
-    async def report_delay(self, task: Task, reason: str) -> None:
+    async def report_delay(self, task: Task, reason: str, *, is_preparing: bool = False) -> None:
         """Write to the log of a task's job why the task has to wait."""
         merge = task.merge_number
         delayed = TaskDelayed(
-            task_id=task.task_id, round=task.round, merge=merge, agent_id=self.source, reason=reason
+            task_id=task.task_id,
+            round=task.round,
+            merge=merge,
+            agent_id=self.source,
+            reason=reason,
+            is_preparing=is_preparing,
         )
         fact = JobFact(
             fact_id=ids.derived("delay", task.task_id, task.round, merge, ids.sha256(reason.encode())),

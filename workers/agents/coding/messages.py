@@ -34,7 +34,7 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 
 def first_message(task: Task, instructions: str) -> str:
     """The task, as the agent is given it."""
-    parts = [instructions, task.goal, _scope(task), protection_notice(task)]
+    parts = [instructions, task.goal, *map(str, task.answers), _scope(task), protection_notice(task)]
     if task.directory:
         parts.append(
             f"You start in the folder {task.directory} of the repository, where the task was given. "
@@ -48,7 +48,7 @@ def first_message(task: Task, instructions: str) -> str:
         "gets your message.\n"
         f"{KEEP_TESTS} If the task itself needs such an edit, end with a line that begins with '{REASON}:'.\n"
         f"If the task asks a question or asks for a report, begin your final message with '{ANSWER}:'. The "
-        "user gets that whole message.\n"
+        "user gets that whole message, and so do the tasks that build on yours.\n"
         f"If the task needs no change, end with a line that says {NOTHING_TO_DO}, and why."
     )
     return "\n\n".join(filter(None, parts))

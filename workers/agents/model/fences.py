@@ -78,7 +78,7 @@ def delimiter_id(context: Context) -> str:
     theirs = context.merge.theirs if context.merge is not None else None
     files = (context.file, *context.others, theirs, context.base)
     texts = (charset_of(one.content).decode(one.content) for one in files if one is not None and one.content)
-    return id_for(context.task.goal, *texts)
+    return id_for(context.task.goal, *map(str, context.task.answers), *texts)
 
 
 def intents(items: Sequence[Intent]) -> str:

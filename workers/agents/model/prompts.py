@@ -165,7 +165,7 @@ def _alone(context: Context, role: Role, limit: int) -> Prompt:
         case other:
             raise AgentError(f"no agent does {type(other).__name__}")
     system = "\n\n".join((role.prompt or DEFAULT_PROMPTS[role.kind], DATA_NOTICE, how))
-    goal = f"Goal of the task:\n{context.task.goal}"
+    goal = "\n\n".join((f"Goal of the task:\n{context.task.goal}", *map(str, context.task.answers)))
     if context.task.round > 1:
         # Also so that the reply to an earlier round, which came to nothing, is not given once more.
         goal += f"\n\n{_ROUND.format(context.task.round)}"

@@ -4,11 +4,16 @@ import random
 
 import pytest
 
+from codeconvoy.orchestrator.jobs.retry import _Leftovers
+from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.need_answers import MAX_ANSWERS_BYTES
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.agents.coding.messages import first_message
 from tests.support.job_world import EDITS_ONLY, NO_TESTS, JobWorld, spec
 
 
@@ -138,3 +143,41 @@ def test_a_job_that_only_plans_runs_checks_and_publishes_nothing():
     world.closes()
     world.ended(JobStatus.SUCCEEDED, "planned 2 tasks")
     assert dispatched(world) == ""
+
+
+def answer(world, name, text):
+    world.answer(state(world, name).task, result=Worked(summary=text))
+
+
+def test_a_task_gets_the_answers_of_its_needs_and_of_no_other_task():
+    world = started(task("cause"), task("edit"), task("other"), task("fix", "cause", "edit"))
+    answer(world, "other", "Unrelated")
+    answer(world, "cause", "Each row is written alone")
+    land(world, "edit")
+    sent = world.queue[-1]
+    assert [(one.task, one.text) for one in sent.answers] == [("cause", "Each row is written alone")]
+    assert "'cause', whose agent has answered:\nEach row is written alone" in first_message(sent, "")
+
+
+def test_only_the_longest_answers_are_cut_to_fit_and_they_show_it():
+    world = started(task("a"), task("b"), task("c"), task("fix", *"abc"))
+    for name, text in (("a", "é" * 99_999), ("b", "short"), ("c", "x" * 100_000)):
+        answer(world, name, text)
+    a, b, c = (one.text for one in world.queue[-1].answers)
+    assert (b, "left out" in a, "left out" in c) == ("short", True, True)
+    assert MAX_ANSWERS_BYTES <= len((a + b + c).encode()) < MAX_ANSWERS_BYTES + 200
+
+
+@pytest.mark.parametrize("is_retry", [True, False])
+def test_answers_reach_the_job_that_continues_a_task(is_retry):
+    world = started(task("cause"), task("asks"), task("fix", "cause", "asks"))
+    answer(world, "cause", "First")
+    world.void(state(world, "asks").task, "crashed")
+    job = world.state
+    again = (
+        _Leftovers(job, job.spec, {}, (), ()).plan() if is_retry else follow_up(job, [state(world, "asks")])
+    )
+    later = started(*again.tasks, retry=again.retry)
+    assert state(later, "asks").task.answers == ()
+    answer(later, "asks", "Second")
+    assert [one.text for one in later.queue[-1].answers] == ["First", "Second"]

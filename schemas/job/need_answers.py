@@ -1,0 +1,60 @@
+"""Passes the answers of finished tasks on to the tasks that need them."""
+
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_spec import CarriedAnswer
+from codeconvoy.schemas.messages import TaskAnswer
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import EditWork, TestWork
+
+MAX_ANSWERS_BYTES = 200_000
+"""The size of all answers in one task or submission."""
+_CUT = "\n[the rest of this answer is left out, because all answers together are too long]"
+
+
+def answers_for(job: JobState | Step, state: TaskState) -> tuple[TaskAnswer, ...]:
+    """Return the answers that a task has been given, and those of its needs that are done."""
+    answers = {one.task: one for one in state.task.answers}
+    # The needs of a task that a follow-up has continued are in that job.
+    for need in filter(None, map(job.tasks.get, state.needs)):
+        if need.status is TaskStatus.DONE and isinstance(need.result, Worked) and need.result.summary:
+            answers[need.name] = TaskAnswer(task=need.name, text=need.result.summary)
+    return tuple(answers.values())
+
+
+def with_answers(state: TaskState, answers: Sequence[TaskAnswer]) -> TaskState:
+    """Return a task whose agent gets these answers."""
+    work = state.task.work
+    if not answers or not isinstance(work, EditWork | TestWork):
+        return state
+    return replace(state, task=replace(state.task, work=replace(work, answers=_fitted(answers))))
+
+
+def carry_answers(job: JobState, states: Iterable[TaskState]) -> tuple[CarriedAnswer, ...]:
+    """Return the answers for a job that continues these tasks, in this order."""
+    readers: dict[TaskAnswer, list[int]] = {}
+    for index, state in enumerate(states):
+        for answer in answers_for(job, state):
+            readers.setdefault(answer, []).append(index)
+    return tuple(
+        CarriedAnswer(answer=answer, tasks=tuple(indexes))
+        for answer, indexes in zip(_fitted(list(readers)), readers.values(), strict=True)
+    )
+
+
+def _fitted(answers: Sequence[TaskAnswer]) -> tuple[TaskAnswer, ...]:
+    """Shorten the longest answers until all of them fit."""
+    room = share = MAX_ANSWERS_BYTES
+    for count, size in enumerate(sorted(len(one.text.encode()) for one in answers)):
+        share = room // (len(answers) - count)
+        if size > share:
+            break
+        room -= size
+    return tuple(
+        replace(one, text=text[:share].decode(errors="ignore") + _CUT) if len(text) > share else one
+        for one, text in ((one, one.text.encode()) for one in answers)
+    )

@@ -1,6 +1,7 @@
 """A user's project from `convoy init` to `convoy output`, with a fleet and a scripted agent."""
 
 import json
+import re
 
 import pytest
 
@@ -92,3 +93,10 @@ def test_output_larger_than_a_record_is_whole_and_without_secrets(convoy):
     assert "cat key" in rounds[1]["output"].partition("[gate: snapshot 0")[2]
     assert printed.count(KEY) == 0
     assert convoy("output", "--task", rounds[2]["task_id"], "-o", "json").json() == rounds[2]
+
+
+def test_a_job_reports_each_run_of_prepare_with_its_reason(convoy):
+    commands = ("--prepare", "mkdir deps; cp a.txt deps", "--check", "cmp a.txt deps/a.txt")
+    done = convoy("run", "--agent", "script", *commands, "RUN echo 1 > new.py", "RUN echo 2 > a.txt").good()
+    first, second = re.findall("prepare runs: (.*)", done.out + done.err)
+    assert ("no result" in first, second) == (True, "it reads 'web/a.txt', which changed")

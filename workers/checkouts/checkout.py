@@ -269,7 +269,7 @@ class Checkout:
         }
         with Directory(self.path) as directory:
             if detached_at(directory, self._tree.history) not in ("", self._commit):
-                found[".git/HEAD"] = "it is detached at an older commit, which would undo all later ones"
+                found[".git/HEAD"] = "it is at an older commit or a base branch, which would undo later work"
         return found
 
     def _edits(self, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> _Edits:

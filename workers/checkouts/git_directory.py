@@ -1,21 +1,24 @@
 """Makes a checkout a git repository of its own, in which programs may do what they like.
 
-It has the project's history and tags, no remote, and none of the source's hooks or settings. It borrows its
-objects from `SharedObjects`.
+It has the project's history, tags and base branches, no remote, and none of the source's hooks or settings.
+It borrows its objects from `SharedObjects`.
 """
 
 import contextlib
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.file_table import FileTable
 from codeconvoy.workers.checkouts.git_index import GitIndex
 from codeconvoy.workers.checkouts.ignored import generated_rules
+from codeconvoy.workers.checkouts.own_objects import OwnObjects, UnreadableObject
 from codeconvoy.workers.checkouts.repositories import Submodule
 from codeconvoy.workers.checkouts.shared_objects import History
+from codeconvoy.workers.git.base_branches import HEADS
 from codeconvoy.workers.git.history import shallow_commits
+from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.sandbox.directory import Directory
 
 _MAX_REFS_BYTES = 64 * 1024**2
@@ -60,18 +63,29 @@ def make_repository(
     """
     store = history.store.directory
     directory.make_folder(f"{place}/refs/tags")
+    refs = sorted({**history.tags, **history.bases.tips}.items())
     for name, text in {
+        **{name: f"ref: {target}\n" for name, target in history.bases.remote_heads.items()},
         "HEAD": f"ref: {history.branch}\n",
         history.branch or "HEAD": f"{commit}\n",
-        "config": _CONFIG + (_LFS_CONFIG if (store / "lfs").exists() else ""),
+        "config": _CONFIG + (_LFS_CONFIG if (store / "lfs").exists() else "") + _upstream_config(history),
         "info/exclude": generated_rules(tracked),
         "objects/info/alternates": f"{store}/objects\n",
-        "packed-refs": "".join(f"{target} {tag}\n" for tag, target in sorted(history.tags.items())),
+        "packed-refs": "".join(f"{target} {name}\n" for name, target in refs),
         "shallow": "".join(f"{end}\n" for end in shallow_commits(store)),
     }.items():
         if text:
             directory.write(f"{place}/{name}", os.fsencode(text))
     directory.write(f"{place}/index", index)
+
+
+def _upstream_config(history: History) -> str:
+    """Return the settings for `@{upstream}`. The remote "." is the repository itself."""
+    if not history.bases.upstream:
+        return ""
+    names = (history.branch.removeprefix(HEADS), history.bases.upstream)
+    branch, upstream = (name.replace('"', '\\"') for name in names)  # no ref holds a backslash
+    return f'[branch "{branch}"]\n\tremote = .\n\tmerge = "{upstream}"\n'
 
 
 def make_submodule(
@@ -86,9 +100,35 @@ def make_submodule(
 
 
 def detached_at(directory: Directory, history: History) -> str:
-    """Return the commit of the history that HEAD is detached at, as during `git bisect`; else empty."""
+    """Return the commit of the history for which a program has left its branch; else empty.
+
+    HEAD is detached at that commit, as during `git bisect`, or it is on a base branch or builds on one.
+    """
     head = _commit_at(directory, ".git/HEAD")
-    return head if _COMMIT.fullmatch(head) and head in history.store.repo else ""
+    if _COMMIT.fullmatch(head) and head in history.store.repo:
+        return head
+    if current_branch(directory)[0] == f".git/{history.branch}" or not history.bases.tips:
+        return ""
+    forks = held_commits(directory, OwnObjects(directory, history.store.repo))
+    known = [commit for commit in forks if commit in history.store.repo]
+    if any(contains(history.store.repo, commit, history.store.first) for commit in known):
+        return ""
+    # The branches may have moved since, so their tips are taken from the checkout.
+    shown = os.fsdecode(directory.read(".git/packed-refs", _MAX_REFS_BYTES) or b"")
+    return next((commit for commit in known if f"{commit} refs/" in shown), "")
+
+
+def held_commits(directory: Directory, objects: OwnObjects) -> Collection[str]:
+    """Return the program's commits that HEAD contains, and the commits that they build on."""
+    waiting = _COMMIT.findall(current_branch(directory)[1] or _commit_at(directory, ".git/HEAD"))[:1]
+    held = set[str]()
+    while waiting:
+        if (name := waiting.pop()) not in held:
+            held.add(name)
+            with contextlib.suppress(UnreadableObject):
+                commit = objects.commit(name)
+                waiting += commit.parents if commit.is_own else ()
+    return held
 
 
 def current_branch(directory: Directory) -> tuple[str, str]:

@@ -37,7 +37,7 @@ class GitIndex:
         self._offsets = array("Q", accumulate(map(len, rows), initial=_HEADER.size))
         self.content = _index_file(len(rows), rows)
         self.modified_ns = next((about.st_mtime_ns for about in known.values()), 0)
-        """The modification time of the known files, which are written together."""
+        """The modification time of most known files, which are written together."""
 
     def patched(self, files: FileTable, written: Mapping[str, os.stat_result | None]) -> bytes:
         """Return the index of other entries.

@@ -2,13 +2,13 @@
 
 import asyncio
 import os
-import time
 import weakref
 from collections import defaultdict
 from collections.abc import Container, Iterator
 from pathlib import Path
 
 from codeconvoy.workers.checkouts.file_table import FileTable
+from codeconvoy.workers.checkouts.file_times import write_files
 from codeconvoy.workers.checkouts.git_index import GitIndex
 from codeconvoy.workers.checkouts.names import parents_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
@@ -50,7 +50,7 @@ class Layer:
         self.path.mkdir()
         os.chown(self.path, owner.st_uid, owner.st_gid)
         with Directory(self.path) as directory:
-            self.index = GitIndex(committed, directory.write_all(files, contents, time.time_ns()))
+            self.index = GitIndex(committed, write_files(directory, files, contents, committed.changes))
         self.by_folder: dict[str, list[str]] = {}
         """The paths of the files that each folder holds directly."""
         for path in files:

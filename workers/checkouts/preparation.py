@@ -1,14 +1,21 @@
-"""Runs a job's `prepare` command, and reuses its result while everything that it has read is unchanged."""
+"""Runs a job's `prepare` command, and reuses its result while all that it depends on is unchanged."""
 
 import asyncio
 import os
 import weakref
+from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import last_lines
-from codeconvoy.workers.checkouts.prepare_inputs import Observation, digest
+from codeconvoy.workers.checkouts.build_caches import WarmStart
+from codeconvoy.workers.checkouts.download_failures import RETRY_SECONDS, transient_failure
+from codeconvoy.workers.checkouts.file_roles import is_manifest
+from codeconvoy.workers.checkouts.prepare_inputs import Inputs, digest
+from codeconvoy.workers.checkouts.prepare_observation import Observation
+from codeconvoy.workers.checkouts.prepare_rules import find_inputs, inspect_output, only_downloads, with_older
 from codeconvoy.workers.checkouts.prepared import OUTPUT, Manifest, Prepared, measure, store_files
 from codeconvoy.workers.checkouts.prepared_cache import PreparedCache
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
@@ -21,6 +28,15 @@ from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
+_FIRST_RUN = "this worker has no result of it for these tools"
+
+
+class _DownloadError(AgentError):
+    """A command has failed in a way that may not recur."""
+
+    def __init__(self, reason: str, cause: str) -> None:
+        super().__init__(reason)
+        self.cause = cause
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,37 +78,66 @@ class Preparations:
             Unavailable: there is no sandbox here.
         """
         log = log or CommandLog()
-        key = digest(
+        key = self._key(command, tree, directory)
+        # Agents that start together wait for one run. Checks of different edits don't wait for each other.
+        async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
+            found = await asyncio.to_thread(self._find, key, lambda inputs: inputs.is_valid_for(tree))
+            if found is None:
+                return await self._make_with_retries(_Run(command, tree, directory, key, log))
+        log.write(await asyncio.to_thread((found.directory / OUTPUT).read_bytes))
+        log.note("[reused: nothing that it depends on has changed]")
+        return found
+
+    async def warm_start(
+        self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""
+    ) -> WarmStart:
+        """Return the build caches for a snapshot. `prepared` is the command's result, if there is one."""
+        return await WarmStart.find(self._cache, self._key(command, tree, directory), tree, prepared)
+
+    def _key(self, command: str, tree: SnapshotTree, directory: str) -> str:
+        return digest(
             command,
             directory,
             tree.repositories.source.repo.path,
             self.policy.toolchains.fingerprint(),
             self.policy.unsandboxed,
         )
-        # Agents that start together wait for one run. Checks of different edits don't wait for each other.
-        async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
-            found = await asyncio.to_thread(self._cache.find, key, lambda one: one.inputs.is_valid_for(tree))
-            if found is None:
-                return await self._make(_Run(command, tree, directory, key, CommandLog(log.write)))
-        log.write(await asyncio.to_thread((found.directory / OUTPUT).read_bytes))
-        log.note("[reused: nothing that it has read has changed]")
-        return found
 
-    async def _make(self, run: _Run) -> Prepared:
-        """Run the command on a fresh checkout, with the caches of an earlier run."""
+    def _find(self, key: str, accept: Callable[[Inputs], bool]) -> Prepared | None:
+        return self._cache.find(key, lambda one: one.inputs is not None and accept(one.inputs))
+
+    def _find_older(self, run: _Run) -> tuple[Prepared | None, str]:
+        """Return the result whose caches a run may begin with, and why no result can be reused."""
         tree = run.tree
         # Only a run that has read nothing but the base's files, or this snapshot's, may pass on its caches:
         # otherwise one agent's rejected install script would affect the others.
         base = {**tree.files, **tree.repositories.store.files}
+        older = self._find(run.key, lambda one: not one.differing(tree.files) or not one.differing(base))
+        nearest = older or self._find(run.key, lambda one: True)
+        inputs = nearest.manifest.inputs if nearest else None
+        return older, (inputs.why_invalid(tree) if inputs else "") or _FIRST_RUN
 
-        def is_trusted(one: Manifest) -> bool:
-            return not one.inputs.differing(tree.files) or not one.inputs.differing(base)
+    async def _make_with_retries(self, run: _Run) -> Prepared:
+        older, reason = await asyncio.to_thread(self._find_older, run)
+        await run.log.announce_prepare(reason)
+        for attempt, seconds in enumerate(RETRY_SECONDS, 2):
+            try:
+                return await self._make(replace(run, log=CommandLog(run.log.write)), older)
+            except _DownloadError as error:
+                attempts = f"attempt {attempt} of {len(RETRY_SECONDS) + 1}"
+                await run.log.announce_prepare(
+                    f"a download failed ({error.cause}); {attempts} in {seconds:.0f} s"
+                )
+            await asyncio.sleep(seconds)
+        return await self._make(replace(run, log=CommandLog(run.log.write)), older)
 
-        older = await asyncio.to_thread(self._cache.find, run.key, is_trusted)
+    async def _make(self, run: _Run, older: Prepared | None) -> Prepared:
+        """Run the command on a fresh checkout, with the caches of an earlier run."""
+        tree = run.tree
         limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
         async with await open_sandbox(limits, self.policy.for_project(tree.clone)) as sandbox:
-            await sandbox.in_thread(tree.write, sandbox.checkout)
-            if older is not None:
+            await sandbox.in_thread(partial(tree.write, is_aged=False), sandbox.checkout)
+            if older is not None and older.manifest.inputs is not None:
                 await older.install_caches(sandbox)
                 # For tools like make, edited files must be newer than what was built from them.
                 for path in tree.files.keys() & older.manifest.inputs.differing(tree.files):
@@ -125,17 +170,14 @@ class Preparations:
             for note in notes:
                 run.log.note(note)
             output = "\n".join((tail.decode(errors="replace").strip(), *notes))
-            raise AgentError(
-                f"{run.command!r} has ended with status {status}: {last_lines(output, _EXCERPT_CHARS)}"
-            )
+            reason = f"{run.command!r} has ended with status {status}: {last_lines(output, _EXCERPT_CHARS)}"
+            cause = "" if session.timed_out else transient_failure(output)
+            raise _DownloadError(reason, cause) if cause else AgentError(reason)
 
     def _store(self, run: _Run, root: Path, observation: Observation, older: Prepared | None) -> Prepared:
-        inputs, changed, written = observation.finish()
-        if older is not None:  # thanks to its caches, this run may not have opened every file that matters
-            files = run.tree.files
-            inputs.read.update(
-                {path: files[path].blob for path in older.manifest.inputs.read if path in files}
-            )
+        accesses = with_older(observation.finish(), older.manifest.inputs if older else None, run.tree)
+        inputs = find_inputs(run.command, run.tree, accesses, inspect_output(root, run.tree, accesses))
+        changed, written = ((), ()) if only_downloads(run.command) else (accesses.changed, accesses.written)
         paths = [
             *(f"{CHECKOUT}/{path}" for path in written),
             *(f"{HOME}/{name}" for name in os.listdir(root / HOME)),
@@ -151,4 +193,5 @@ class Preparations:
             store_files(root, sizes, directory, older, observation.begun_ns)
             (directory / OUTPUT).write_bytes(run.log.content())
 
-        return self._cache.add(run.key, Manifest(inputs, tuple(changed), size), write)
+        manifest = Manifest(inputs, changed, size, has_generated_files=not all(map(is_manifest, written)))
+        return self._cache.add(run.key, manifest, write)

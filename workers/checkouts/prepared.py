@@ -1,9 +1,11 @@
 """The result of a job's `prepare` command: what it has read and written, and how that gets into a sandbox."""
 
+import contextlib
 import os
 import shutil
 import stat
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -26,14 +28,38 @@ LAYER, COPIES, OUTPUT = "layer", "copies", "output"
 """Names in the directory of a result. The first two are laid out like the files of a sandbox."""
 
 
-class Manifest(msgspec.Struct, frozen=True):
-    """Describes a stored result."""
+class Build(msgspec.Struct, frozen=True, kw_only=True):
+    """Describes what a build cache was made from."""
 
-    inputs: Inputs
+    commit: str
+    differing: frozenset[str]
+    """The files of which it may hold another version than that commit."""
+    workspace: str
+    """Set if it was built with the landed changes of a workspace. No other one may use it then."""
+    command: str
+    prepared: str
+    """The name of the result of `prepare` that it was built with."""
+    has_generated_files: bool
+    """As in the manifest of that result."""
+    is_partial: bool
+    """The command was stopped at its time limit."""
+    begun_ns: int
+    """When the first cache was stored that this one builds on."""
+    ended_ns: int
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """Describes a stored result, or a build cache."""
+
+    inputs: Inputs | None
+    """None for a build cache."""
     changed: tuple[str, ...]
     """Files of the snapshot that the command has changed or deleted."""
     size: int
     """Bytes of all that it has written."""
+    build: Build | None = None
+    has_generated_files: bool = False
+    """The command has left more in the checkout than a lock file."""
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)
@@ -42,6 +68,22 @@ class Prepared:
 
     directory: Path
     manifest: Manifest
+    parts: Sequence["Prepared"] = ()
+    """Set by `joined`: the results whose files are installed, in place of this one's."""
+    outdated: frozenset[str] = frozenset()
+    """The tracked files that must look newer than `built_ns`."""
+    built_ns: int = 0
+
+    @staticmethod
+    def joined(parts: Sequence["Prepared"], outdated: frozenset[str], built_ns: int) -> "Prepared":
+        """Return a result together with build caches. Of two files at one path, the first is taken."""
+        first, size = parts[0], sum(part.manifest.size for part in parts)
+        manifest = msgspec.structs.replace(first.manifest, size=size)
+        return Prepared(first.directory, manifest, parts, outdated, built_ns)
+
+    @property
+    def _directories(self) -> list[Path]:
+        return [part.directory for part in self.parts or (self,)]
 
     def add_room(self, limits: Limits) -> Limits:
         """Return the limits for a sandbox that also holds this result."""
@@ -50,6 +92,20 @@ class Prepared:
     async def install(self, sandbox: Sandbox) -> None:
         """Add the new files to a sandbox whose checkout is written. Files that are there stay as they are."""
         await self._add(sandbox, (HOME, CHECKOUT))
+        if self.outdated:
+            await sandbox.in_thread(self._touch_outdated, sandbox.checkout)
+
+    def _touch_outdated(self, root: Path) -> None:
+        with Directory(root) as checkout:
+            for parent, _, name in (path.rpartition("/") for path in self.outdated):
+                with (
+                    contextlib.suppress(FileNotFoundError, NotADirectoryError),
+                    checkout.folder(parent) as at,
+                ):
+                    about = os.stat(name, dir_fd=at, follow_symlinks=False)
+                    if about.st_mtime_ns <= self.built_ns:
+                        times = about.st_atime_ns, max(time.time_ns(), self.built_ns + 1)
+                        os.utime(name, ns=times, dir_fd=at, follow_symlinks=False)
 
     async def restore(self, sandbox: Sandbox) -> None:
         """Make a fresh checkout exactly what the command has left, with its changes to tracked files."""
@@ -65,13 +121,16 @@ class Prepared:
 
     def layers_beneath(self, sandbox: Sandbox, *tracked: FileTable) -> list[Path]:
         """Return the layers that can be mounted beneath tracked files. `install` copies the others."""
-        names = [path.name for path in (self.directory / LAYER / CHECKOUT / CHECKOUT).glob("*")]
+        names = [path.name for layer in self._layers((CHECKOUT,)) for path in (layer / CHECKOUT).iterdir()]
         collides = any(name in files or files.has_folder(name) for name in names for files in tracked)
         return self._mountable(sandbox, (HOME,) if collides else (HOME, CHECKOUT))
 
     def _layers(self, parts: tuple[str, ...]) -> list[Path]:
         # Each layer is a root of its own, so that the home can be shared without the checkout.
-        return [path for part in parts if (path := self.directory / LAYER / part).exists()]
+        return self._existing(LAYER, parts)
+
+    def _existing(self, kind: str, parts: tuple[str, ...]) -> list[Path]:
+        return [path for one in self._directories for part in parts if (path := one / kind / part).exists()]
 
     def _mountable(self, sandbox: Sandbox, parts: tuple[str, ...]) -> list[Path]:
         user = sandbox.checkout.stat().st_uid
@@ -80,7 +139,7 @@ class Prepared:
     async def _add(self, sandbox: Sandbox, parts: tuple[str, ...]) -> None:
         if layers := self._mountable(sandbox, parts):
             await sandbox.add_layers(layers)
-        copies = [path for part in parts if (path := self.directory / COPIES / part).exists()]
+        copies = self._existing(COPIES, parts)
         copies += [layer / layer.name for layer in self._layers(parts) if layer not in sandbox.layers]
         owner = sandbox.checkout.stat()
         try:

@@ -1,5 +1,6 @@
 """Gathers what checkouts need from a workspace's repository: history, tags, submodules and LFS content."""
 
+import logging
 import weakref
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -17,10 +18,11 @@ from codeconvoy.workers.checkouts.lfs import LfsContents, Pointer
 from codeconvoy.workers.checkouts.names import can_write
 from codeconvoy.workers.checkouts.shared_objects import History, SharedObjects
 from codeconvoy.workers.checkouts.submodules import FILE_NAME, Declared, open_submodule, read_declared
+from codeconvoy.workers.git.base_branches import HEADS, BaseBranches, find_base_branches
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.history import find_history, keep_history
 from codeconvoy.workers.git.incoming import Differences, contains, incoming
-from codeconvoy.workers.git.source import Source, fetch_commits
+from codeconvoy.workers.git.source import Local, Source, fetch_commits, ref_name
 from codeconvoy.workers.git.trees import Files, changed_files, files_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
@@ -29,6 +31,8 @@ MAX_TREE_BYTES = 2 * 1024**3
 MAX_TREE_FILES = 200_000
 _LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()
 """By cache and base commit, for all roles and workspaces of this process."""
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +59,9 @@ class Submodules:
 class WorkspaceRepositories:
     """The object stores of a workspace and its submodules. They stay on disk while this object exists."""
 
-    def __init__(self, source: Source, ref: str, cache: Path, hosts: Collection[str]) -> None:
+    def __init__(
+        self, source: Source, ref: str, cache: Path, hosts: Collection[str], workspace: str = ""
+    ) -> None:
         """Make the store of the base commit.
 
         Args:
@@ -63,7 +69,9 @@ class WorkspaceRepositories:
             ref: the ref that the workspace follows.
             cache: the worker's cache.
             hosts: those from which submodules may be fetched.
+            workspace: its name; empty for commands that run without a fleet.
         """
+        self.workspace = workspace
         self.source = source
         """The repository at the base commit."""
         self._cache, self._hosts = cache, hosts
@@ -81,7 +89,8 @@ class WorkspaceRepositories:
         self._lengths, self.size = _measure(self.store.repo, self.store.files, MAX_TREE_BYTES)
         self.layers = _LAYERS.setdefault((parent, source.commit), Layers(parent))
         self.lfs = LfsContents()
-        self._branch = _branch_of(source.repo, ref)
+        self._ref_branch = _branch_of(source, ref)
+        self._branch = HEADS + (self._ref_branch or _unused_name(source))
         self._submodules: dict[tuple[str, str], Submodule] = {}
 
     def new_contents(self) -> ContentFile:
@@ -106,8 +115,18 @@ class WorkspaceRepositories:
         return heads, unlisted
 
     def history(self, heads: tuple[str, ...]) -> History:
-        """Return the history up to these commits, with the tags that the repository has now."""
-        return History(self.store, heads, self.store.copy_tags(self.source.repo), self._branch)
+        """Return the history up to these commits, with the tags and base branches as they are now."""
+        bases = self._copy_bases()
+        return History(self.store, heads, self.store.copy_tags(self.source.repo), self._branch, bases)
+
+    def _copy_bases(self) -> BaseBranches:
+        found = find_base_branches(self.source, self._ref_branch)
+        tips = {name: tip for name, tip in found.tips.items() if name != self._branch}
+        try:
+            return replace(found, tips={name: tip for name, tip in tips.items() if self._add(tip)})
+        except BadInput as bad:  # most work does not look at them
+            logger.warning("checkouts lack the default branch and the upstream: %s", bad)
+            return BaseBranches()
 
     def submodules(self, files: FileTable) -> Submodules:
         """Return the submodules of a snapshot.
@@ -199,8 +218,16 @@ def _measure(repo: pygit2.Repository, files: Files, room: int) -> tuple[dict[str
     return lengths, size
 
 
-def _branch_of(repo: pygit2.Repository, ref: str) -> str:
-    """The branch that checkouts are on: the workspace's ref if that is a branch, else `main`."""
-    name = f"refs/heads/{ref.removeprefix('refs/heads/')}"
-    is_branch = is_normal(name) and pygit2.reference_is_valid_name(name) and name in repo.references
-    return name if is_branch else "refs/heads/main"
+def _branch_of(source: Source, ref: str) -> str:
+    """Return the short name of the branch that a ref names; empty if it is no branch."""
+    if isinstance(source.location, Local):
+        ref = ref_name(source, ref)
+    name = HEADS + ref.removeprefix(HEADS)
+    is_branch = is_normal(name) and pygit2.reference_is_valid_name(name) and name in source.repo.references
+    return name.removeprefix(HEADS) if is_branch else ""
+
+
+def _unused_name(source: Source) -> str:
+    """Name the branch of checkouts whose ref is none. It must not hide a `main` with another commit."""
+    main = find_base_branches(source, "").tips.get(f"{HEADS}main", source.commit)
+    return "main" if main == source.commit else "convoy"

@@ -5,7 +5,7 @@ import threading
 import weakref
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pygit2
@@ -13,6 +13,7 @@ from pygit2.enums import FileMode, ObjectType, RepositoryOpenFlag
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.workers.checkouts.file_table import BaseFiles, FileTable
+from codeconvoy.workers.git.base_branches import BaseBranches
 from codeconvoy.workers.git.history import cut_history, init_bare, link_packs, shallow_commits
 from codeconvoy.workers.git.trees import GIT_MODES, files_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
@@ -30,6 +31,7 @@ class SharedObjects:
     def __init__(self, directory: Path, kept: Path, commit: str) -> None:
         """Make the store in a new directory, from the copy of a commit's history (see `keep_history`)."""
         self.directory, self._lock = directory, threading.Lock()
+        self.first = commit
         init_bare(directory)
         for folder in (directory, *directory.rglob("*/")):
             folder.chmod(0o755)  # whatever the umask: a sandbox may run as another user
@@ -149,3 +151,4 @@ class History:
     """Ids by the full names of their refs."""
     branch: str = ""
     """The full name of the branch that is checked out; empty for a detached HEAD."""
+    bases: BaseBranches = field(default_factory=BaseBranches)

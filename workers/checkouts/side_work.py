@@ -13,7 +13,7 @@ import pygit2
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.git_directory import current_branch
+from codeconvoy.workers.checkouts.git_directory import held_commits
 from codeconvoy.workers.checkouts.own_objects import OwnObjects, UnreadableObject
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.resolution.object_store import ObjectStore, object_store
@@ -32,7 +32,7 @@ def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequenc
     edited, secrets = {edit.path: edit for edit in edits}, checkout.secrets
     with Directory(checkout.path) as directory, object_store() as store:
         objects = OwnObjects(directory, checkout.tree.history.store.repo)
-        merged = _held_commits(directory, objects)
+        merged = held_commits(directory, objects)
         for place, tip in _stashes_and_branches(directory).items():
             try:
                 for old, new in _ranges(objects, place, tip, merged):
@@ -51,17 +51,6 @@ def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequenc
     return tuple(found.values())
 
 
-def _held_commits(directory: Directory, objects: OwnObjects) -> Collection[str]:
-    """Return the program's commits that HEAD contains, and the commits that they build on."""
-    waiting = _ID.findall(current_branch(directory)[1] or _text(directory, ".git/HEAD"))[:1]
-    held = set[str]()
-    while waiting:
-        if (name := waiting.pop()) not in held:
-            held.add(name)
-            with contextlib.suppress(UnreadableObject):
-                commit = objects.commit(name)
-                waiting += commit.parents if commit.is_own else ()
-    return held
 
 
 def _stashes_and_branches(directory: Directory) -> Mapping[str, str]:

@@ -6,7 +6,6 @@ Only objects of the repository are read, so no hook, filter or setting of it has
 import asyncio
 import logging
 import os
-import time
 import weakref
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -22,6 +21,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.conversions import LFS, Conversions
 from codeconvoy.workers.checkouts.file_table import Changes, FileTable, present
+from codeconvoy.workers.checkouts.file_times import write_files
 from codeconvoy.workers.checkouts.git_directory import make_repository, make_submodule
 from codeconvoy.workers.checkouts.git_index import GitIndex
 from codeconvoy.workers.checkouts.layers import Layer
@@ -141,18 +141,22 @@ class SnapshotTree:
                 return f"it would replace {other!a}, which can't be checked out"
         return "" if is_normal(path) else "its name is reserved by git, or is not portable"
 
-    def write(self, path: Path, layer: Layer | None = None) -> WrittenTree:
-        """Write the files and a `.git` to a directory that is empty, or shows nothing but a layer."""
+    def write(self, path: Path, layer: Layer | None = None, *, is_aged: bool = True) -> WrittenTree:
+        """Write the files and a `.git` to a directory that is empty, or shows nothing but a layer.
+
+        With `is_aged`, the unchanged files of the base commit look older than anything built from them.
+        """
+        recent = self.committed.changes if is_aged else self.files
         with Directory(path) as directory:
             if layer is None:
-                known = written = directory.write_all(self.on_disk, self.contents, time.time_ns())
+                known = written = write_files(directory, self.on_disk, self.contents, recent)
                 template = GitIndex(self.committed, written)
                 index = template.content
             else:
                 changes = self.on_disk.since(layer.files)
                 for name in (name for name in changes if name in layer.files):
                     directory.remove(name)
-                written = directory.write_all(present(changes), self.contents, time.time_ns())
+                written = write_files(directory, present(changes), self.contents, recent)
                 template, index = layer.index, layer.index.patched(self.committed, written)
                 known = {name: os.lstat(path / name) for name in present(self.files.since(self.committed))}
             make_repository(directory, ".git", self.history, self.commit(), self.committed, index)
@@ -259,7 +263,9 @@ class Snapshots:
                 found = self._in_use.get((workspace, base.commit))
                 if found is None:
                     source = open_base(base, cache)
-                    found = WorkspaceRepositories(source, base.ref, cache, self._files.submodule_hosts)
+                    found = WorkspaceRepositories(
+                        source, base.ref, cache, self._files.submodule_hosts, workspace
+                    )
                 return _Known(base.commit, found, found.new_contents())
 
             known = await asyncio.to_thread(begin)

@@ -1,6 +1,6 @@
 """Keeps the output of `prepare` and of checks, as a terminal would have shown it."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from copy import copy
 
@@ -14,8 +14,14 @@ MAX_LOG_BYTES = 64 * 1024**2
 class CommandLog:
     """The commands that one task has run, each with its output and exit status."""
 
-    def __init__(self, echo: Callable[[bytes], None] | None = None, limit: int = MAX_LOG_BYTES) -> None:
-        """Begin an empty log. `echo` is called with everything that is written to it."""
+    def __init__(
+        self,
+        echo: Callable[[bytes], None] | None = None,
+        limit: int = MAX_LOG_BYTES,
+        on_prepare: Callable[[str], Awaitable[None]] | None = None,
+    ) -> None:
+        """Begin an empty log. `echo` gets all that is written, and `on_prepare` why `prepare` runs."""
+        self._on_prepare = on_prepare
         self._echo, self._half = echo, limit // 2
         self._clear()
 
@@ -47,6 +53,12 @@ class CommandLog:
         finally:
             gap = "" if not self._written else "\n" if self._is_at_line_start else "\n\n"
             self._keep(f"{gap}=== {heading()} ===\n".encode(errors="replace") + part.content())
+
+    async def announce_prepare(self, reason: str) -> None:
+        """Report that `prepare` is about to run, and why."""
+        self.note(f"[prepare runs: {reason}]")
+        if self._on_prepare is not None:
+            await self._on_prepare(reason)
 
     def note(self, line: str) -> None:
         """Add a line of codeconvoy's own."""

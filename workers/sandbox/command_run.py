@@ -26,6 +26,7 @@ MAX_REPORT_BYTES = 1024**2
 """Of all reports of tests: some 50,000 runs."""
 MAX_EXCERPT_BYTES = 256 * 1024
 _REPORT = "report"
+_SIGNALLED = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,7 @@ async def run(
     *,
     read_only: Sequence[str] = (),
     install: Callable[[Sandbox], Awaitable[None]] | None = None,
+    collect: Callable[[Sandbox, bool], Awaitable[None]] | None = None,
     policy: SandboxPolicy = STRICT,
     tests: bool = True,
     directory: str = "",
@@ -73,6 +75,7 @@ async def run(
         limits: what the command may use; at the time limit all of its processes are killed.
         read_only: directories of the host that it may read.
         install: adds files that need the sandbox itself, such as layers.
+        collect: takes files out afterwards. Its second argument is whether a signal has ended the command.
         policy: what the command may see.
         tests: the command's purpose is to run tests, so it has failed if none was reported as passed.
         directory: the folder of the checkout that the command starts in.
@@ -112,6 +115,8 @@ async def run(
             if reports is not None and not outcome.timed_out:
                 found = await place.in_thread(reports.read)
                 outcome = replace(outcome, junit=found if outcome.exit_code else found.accepting_retries())
+            if collect is not None:
+                await collect(place, outcome.timed_out or outcome.exit_code > _SIGNALLED)
             return judge(outcome, report.read(), limits, tests=tests)
 
 

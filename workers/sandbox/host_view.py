@@ -1,6 +1,7 @@
 """Works out the mounts and links by which a command sees the user's toolchains."""
 
 import contextlib
+import fcntl
 import os
 import sys
 from collections.abc import Iterator, Sequence
@@ -70,6 +71,8 @@ def _links(checkout: Directory, folder: str, mounts: Sequence[str]) -> Iterator[
     """Yield the outermost paths of the checkout that contain none of the mounts."""
     names: set[str] = set()
     with contextlib.suppress(OSError), checkout.folder(folder) as descriptor:
+        with contextlib.suppress(PermissionError):  # else it looks as if the command had listed the folder
+            fcntl.fcntl(descriptor, fcntl.F_SETFL, os.O_NOATIME)
         names = set(os.listdir(descriptor)) - {".git"}
     for path in (os.path.join(folder, name) for name in sorted(names)):
         if not any(is_below(mount, [path]) for mount in mounts):

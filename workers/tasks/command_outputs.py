@@ -8,6 +8,7 @@ import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import Refused, Unavailable
@@ -19,6 +20,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 STORE_SECONDS = 60.0
+REPORT_SECONDS = 10.0
 CANCELLED_SECONDS = 3.0
 """The time to store the output of a cancelled task: its worker may be shutting down."""
 
@@ -37,7 +39,7 @@ class CommandOutputs:
         """Open the log of a round, and store it however the round ends."""
         clock = asyncio.get_running_loop().time
         ends = clock() + task.deadline_seconds
-        log, seconds = CommandLog(), STORE_SECONDS
+        log, seconds = CommandLog(on_prepare=partial(self._report_prepare, task)), STORE_SECONDS
         try:
             yield log
         except asyncio.CancelledError:
@@ -51,6 +53,13 @@ class CommandOutputs:
                     await self._store(task, log.content())
             except (Refused, Unavailable, TimeoutError) as error:  # the round's result still counts
                 logger.warning("the output of task %s was not stored: %r", task.task_id, error)
+
+    async def _report_prepare(self, task: Task, reason: str) -> None:
+        try:
+            async with asyncio.timeout(REPORT_SECONDS):
+                await self.writer.report_delay(task, self.redact(reason), is_preparing=True)
+        except (Refused, Unavailable, TimeoutError) as error:  # the reason is in the output, too
+            logger.warning("a run of prepare was not reported to job %s: %r", task.job_id, error)
 
     async def _store(self, task: Task, content: bytes) -> None:
         if content:

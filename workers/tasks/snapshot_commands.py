@@ -94,6 +94,9 @@ class SnapshotCommands:
             prepared = await self.prepare(prepare, tree) if prepare else None
         except Unavailable as why:
             return not_executed(why)
+        warm = await self.preparations.warm_start(prepare, tree, prepared, directory=self.directory)
+        warm.describe(self.log)
+        prepared = warm.files
         limits = _limits_on(tree, seconds)
         return await run(
             _with_arguments(command, arguments) if arguments else command,
@@ -101,6 +104,7 @@ class SnapshotCommands:
             prepared.add_room(limits) if prepared else limits,
             read_only=tree.shared,
             install=partial(fill_sandbox, tree, prepared),
+            collect=None if stdio or arguments else partial(warm.keep, command),
             policy=self.preparations.policy.for_project(tree.clone),
             tests=tests,
             directory=self.directory,

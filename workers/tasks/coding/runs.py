@@ -89,6 +89,8 @@ class AgentRuns:
         check_directory(tree, task.directory)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
         prepared = await self._run_prepare(tree) if self.prepare else None
+        warm = await tools.preparations.warm_start(self.prepare, tree, prepared, directory=task.directory)
+        prepared = warm.files
         async with await self._open_sandbox(tree, prepared) as sandbox, AsyncExitStack() as stack:
             conflicts: Mapping[str, str] = {}
             overlay = await mount_snapshot(sandbox, tree, prepared)

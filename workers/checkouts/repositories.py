@@ -230,4 +230,4 @@ def _branch_of(source: Source, ref: str) -> str:
 def _unused_name(source: Source) -> str:
     """Name the branch of checkouts whose ref is none. It must not hide a `main` with another commit."""
     main = find_base_branches(source, "").tips.get(f"{HEADS}main", source.commit)
-    return "main" if main == source.commit else "convoy"
+    return "main" if main == source.commit else "work"

@@ -59,7 +59,7 @@ def test_a_later_checkout_sees_what_was_fetched(clone, tmp_path):
             "HEAD",
             'a"#b feature main',
         ),
-        ("git remote remove origin", "feature~", "convoy main"),
+        ("git remote remove origin", "feature~", "main work"),
         ("git remote remove origin; git branch -m main other", "feature", "feature"),
     ],
 )

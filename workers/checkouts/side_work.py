@@ -51,8 +51,6 @@ def find_side_work(checkout: Checkout, edits: Collection[FileChange]) -> Sequenc
     return tuple(found.values())
 
 
-
-
 def _stashes_and_branches(directory: Directory) -> Mapping[str, str]:
     """Return the commit of each stash and branch, by a name for messages."""
     stashes = re.findall(rf"(?m)^{_ID.pattern} ({_ID.pattern}) ", _text(directory, ".git/logs/refs/stash"))

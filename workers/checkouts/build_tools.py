@@ -114,6 +114,12 @@ def _maven_is_usable(difference: Difference) -> bool:
     return is_java and not difference.deleted and _has_reliable_times(difference)
 
 
+def _maven_outdated(difference: Difference, files: Iterable[str]) -> Iterable[str]:
+    """The compiler plugin may keep tests and other modules that hold an old constant."""
+    folders = {"/src/test/" if "/src/test/" in f"/{path}" else "/" for path in difference.code}
+    return (path for path in files if path.endswith(".java") and any(one in f"/{path}" for one in folders))
+
+
 def _gradle(untracked: Collection[str], tracked: Collection[str]) -> Iterable[str]:
     # Without its results, a test task is never up to date.
     built = (
@@ -155,7 +161,7 @@ BUILD_TOOLS = (
     BuildTool("Go", _go, survives_kill=True, is_in_home=True),
     BuildTool("Cargo", _cargo, _cargo_is_usable, _cargo_outdated, survives_kill=True),
     BuildTool("CMake", _cmake, _has_reliable_times, _cmake_outdated),
-    BuildTool("Maven", _maven, _maven_is_usable),
+    BuildTool("Maven", _maven, _maven_is_usable, _maven_outdated),
     BuildTool("Gradle", _gradle, _gradle_is_usable),
     BuildTool("tsc", _tsc, _tsc_is_usable),
     BuildTool("mypy", _mypy),

@@ -50,3 +50,9 @@ def test_crates_are_built_again_if_a_file_changes_that_a_macro_may_read():
     files, outdated = ("src/lib.rs", "src/db.rs", "Cargo.toml"), TOOLS["Cargo"].outdated
     assert list(outdated(difference("src/db.rs"), files)) == []
     assert list(outdated(difference("migrations/2.sql"), files)) == ["src/lib.rs", "src/db.rs"]
+
+
+def test_maven_compiles_the_tests_again_if_the_code_changes():
+    code, test = files = "src/main/java/A.java", "src/test/java/ATest.java"
+    outdated = [list(TOOLS["Maven"].outdated(difference(path), files)) for path in (code, test, "NEWS.md")]
+    assert outdated == [[code, test], [test], []]

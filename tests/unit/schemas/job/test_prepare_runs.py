@@ -1,0 +1,23 @@
+"""A job shows when and why `prepare` runs."""
+
+from codeconvoy.orchestrator.cli.job_view import changes
+from codeconvoy.schemas.job.prepare_runs import KEPT_RUNS
+from codeconvoy.schemas.job_facts import TaskDelayed
+from codeconvoy.schemas.job_spec import TaskSpec
+from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+
+
+def test_each_run_is_shown_once_and_is_no_trouble():
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="agent", goal="Add httpx"),), pipeline=EDITS_ONLY))
+    world.imports()
+    task_id = world.queue[-1].task_id
+
+    def report(reason):
+        before = world.state
+        world.say(TaskDelayed(task_id=task_id, round=1, agent_id="a", reason=reason, is_preparing=True))
+        return list(changes(before, world.state))
+
+    for number in range(KEPT_RUNS + 2):
+        assert report(f"lock {number}") == [f"agent Add httpx: prepare runs: lock {number}"]
+        assert report(f"lock {number}") == []
+    assert (len(world.state.prepare_runs), world.state.tasks[task_id].troubles) == (KEPT_RUNS, ())

@@ -40,6 +40,14 @@ class Unlimited(Unavailable):
         self.limits = limits
 
 
+class ServiceFailed(Unavailable):
+    """One of a job's services has not started in a sandbox, or has ended there. No agent is at fault."""
+
+    def __init__(self, name: str, what: str) -> None:
+        remedy = f"Correct services.{name}, or install its server; `convoy shell` starts it the same way"
+        super().__init__("Sandbox", f"service {name!r} {what}", remedy)
+
+
 class Exhausted(Unavailable):
     """The worker's machine has run out of disk space, files, memory or processes. Its tasks are retried."""
 

@@ -4,6 +4,8 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas.services import ServiceSpec
+
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Base of the gate's records: immutable, by keyword only."""
@@ -22,6 +24,8 @@ class GateSettings(_Record, frozen=True, kw_only=True):
     """A glob of the JUnit XML files that the check writes; empty: only its exit status counts."""
     recheck: str = ""
     """A command that runs the tests which are named as its arguments; empty: there is none."""
+    services: dict[str, ServiceSpec] = {}
+    """The servers that run beside the check."""
 
 
 class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateConfigured"):

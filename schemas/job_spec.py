@@ -12,6 +12,7 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
+from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import PERSON
 
 TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
@@ -297,6 +298,11 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     """Push the branch when the job ends, and open or update the workspace's pull request."""
     protect: tuple[str, ...] = ()
     """Globs of the files that no agent may create, change or delete."""
+    services: dict[str, ServiceSpec] = {}
+    """The servers that the tests need, by name. They start in this order, in each sandbox."""
+    hooks: str = ""
+    """The project's pre-commit hook: `pre-commit`, `husky`, `lefthook` or a shell command. It runs in a
+    sandbox on the files that a coding agent has changed."""
 
     @property
     def round_seconds(self) -> int:

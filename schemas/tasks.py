@@ -12,6 +12,7 @@ from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverrid
 from codeconvoy.schemas.messages import TaskAnswer, UserMessage
 from codeconvoy.schemas.proposals import MergeTry, Terms
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT
+from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
 
 
@@ -262,6 +263,10 @@ class Task(_Part, frozen=True, kw_only=True):
     directory: str = ""
     """The folder in which a coding agent, `prepare` and the check start; empty: the top."""
     work: Work
+    services: dict[str, ServiceSpec] = {}
+    """The servers that run beside a coding agent, tests and the check."""
+    hooks: str = ""
+    """The job's `hooks`."""
 
     @property
     def messages(self) -> tuple[UserMessage, ...]:

@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -11,6 +12,7 @@ import typer
 
 from codeconvoy.orchestrator.cli.command_text import printed_log, readable
 from codeconvoy.orchestrator.cli.common import Panel, plain, stderr, stdout
+from codeconvoy.orchestrator.cli.init_detection import with_services_and_hooks
 from codeconvoy.orchestrator.cli.starting_point import (
     AgentOption,
     BudgetOption,
@@ -34,7 +36,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
-from codeconvoy.workers.tasks.preflight import REPORT_REMEDY, run_preflight
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.hooks.runner import HookRunner, with_hook_trial
+from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
 
 DEFAULT_BUDGET = 20.0
 """Dollars for each job."""
@@ -86,6 +90,8 @@ def init(
         parallel=parallel,
         protect=_protected_by(path),
     )
+    trial = None if no_preflight else local_commands(settings, "", CommandLog())
+    chosen = with_services_and_hooks(chosen, tree, start.directory, trial)
     if not chosen.check:
         stderr().print(
             "Warning: there is no check, so the work of agents is not tested. Set one with --check"
@@ -95,7 +101,7 @@ def init(
         without_report = chosen.overridden(recheck="")
         chosen = _with_report(chosen, found.reporting).overridden(recheck=recheck)
     check_reporting(chosen.check, chosen.check_report, chosen.recheck, start.directory)
-    if not no_preflight and (chosen.prepare or chosen.check):
+    if not no_preflight and (chosen.prepare or chosen.check or chosen.services or chosen.hooks):
         chosen = _try_commands(settings, tree, start.directory, chosen, without_report)
     _write(path, render_defaults(chosen))
     stdout().print('Next: convoy run "your first goal" "your second goal"')
@@ -173,7 +179,7 @@ def _try_commands(
     settings: Settings, tree: SnapshotTree, directory: str, chosen: JobDefaults, fallback: JobDefaults
 ) -> JobDefaults:
     """Return the chosen defaults if their commands work, or the fallback if only their report does not."""
-    commands = local_commands(settings, directory, printed_log())
+    commands = replace(local_commands(settings, directory, printed_log()), services=chosen.services)
     result = asyncio.run(
         run_preflight(commands, tree, chosen.prepare, chosen.check, report=chosen.check_report)
     )
@@ -186,6 +192,8 @@ def _try_commands(
             "--no-preflight writes the file without trying them"
         )
         raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
+    hooks = HookRunner(chosen.hooks, commands, chosen.prepare, CHECK_SECONDS)
+    result = asyncio.run(with_hook_trial(result, hooks, tree))
     stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))
     if result.remedy:
         stderr().print(plain(f"{result.remedy}. `convoy shell` opens the same sandbox"))

@@ -43,8 +43,8 @@ def shell(
 ) -> None:
     """Open a shell, or run a command, in the sandbox that checks run in.
 
-    It has a fresh checkout, the result of `prepare`, and no network. Changes are discarded at its end.
-    The exit code is the command's.
+    It has a fresh checkout, the result of `prepare`, the project's services, and no network. Changes are
+    discarded at its end. The exit code is the command's.
 
     ```sh
     convoy shell
@@ -53,15 +53,15 @@ def shell(
     """
     settings = load_settings()
     start = starting_point(settings.cache, ref, include_uncommitted=include_uncommitted)
-    if prepare is None:
-        folder, defaults = project_defaults()
-        prepare = defaults.moved(folder, start.path).prepare
+    folder, defaults = project_defaults()
+    defaults = defaults.moved(folder, start.path).overridden(prepare=prepare)
+    prepare = defaults.prepare
     tree = local_tree(settings, start.repository, start.ref)
     if tree.missing:
         stderr().print(plain(f"Warning: the checkout lacks {describe_missing(tree)}"))
     words = command or [_SHELL]
     line = words[0] if len(words) == 1 else shlex.join(words)
-    commands = local_commands(settings, start.directory, printed_log())
+    commands = replace(local_commands(settings, start.directory, printed_log()), services=defaults.services)
     for problem in commands.preparations.policy.toolchains.problems:
         stderr().print(plain(f"Warning: {problem}"))
     try:
@@ -84,6 +84,8 @@ async def _run(commands: SnapshotCommands, tree: SnapshotTree, prepare: str, lin
             tests=False,
             stdio=stdio,
         )
+    if outcome.failed_service is not None:
+        raise Unavailable("Sandbox", output_of(outcome), "Correct the service in convoy.toml")
     if outcome.sandbox == "none":
         raise Unavailable("Sandbox", output_of(outcome), "See `convoy doctor`")
     if note := output_of(outcome):

@@ -35,6 +35,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.git.publish import check_branch
 from codeconvoy.workers.git.source import Local, check_ref, locate
+from codeconvoy.workers.sandbox.service_presets import service_problems
 
 DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
 """What may settle a conflict for which no person came."""
@@ -188,6 +189,8 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _retry(spec)
     yield from _prices(spec, roles)
     yield from _test_command(spec.test_command)
+    yield from service_problems(spec.services)
+    yield from _hooks(spec, roles)
 
 
 def check_reporting(check: str, report: str, recheck: str, directory: str) -> None:
@@ -397,6 +400,14 @@ def _merges(spec: JobSpec) -> bool:
     """True where a merger may be asked."""
     lists = (spec.strategies, *(override.strategies for override in spec.overrides))
     return any(Strategy.SEMANTIC in strategies for strategies in lists)
+
+
+def _hooks(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Hooks run on a checkout, so they would miss the edits of any other kind of agent."""
+    for name in roles_asked(spec) if spec.hooks else ():
+        if name in roles and roles[name].needs_path and roles[name].kind in (RoleKind.EDIT, RoleKind.TEST):
+            reason = f"they run only on the edits of coding agents, and role {name!r} is none"
+            yield BadInput("hooks", reason, "Use a coding agent, or run the hooks in the check")
 
 
 def _test_command(command: str) -> Iterator[BadInput]:

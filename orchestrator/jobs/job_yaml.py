@@ -25,6 +25,8 @@ MAX_DEPTH = 20
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 """Half a character can be in no record, a zero byte in no commit."""
 _FIELD = re.compile(r" - at `\$\.?(.*?)`\Z")
+_KEY = re.compile(r"""\[(['"])(?:\\.|(?!\1)[^\\])*\1\]""")
+"""A key of a mapping in the name of a field, as in `services['db']`."""
 _UNKNOWN = re.compile(r"Object contains unknown field `(.*)`")
 _MISSING = re.compile(r"Object missing required field `(.*)`")
 _NO_ENUM = re.compile(r"Invalid enum value (.*)")
@@ -204,14 +206,15 @@ def _indexed(raw: dict[str, Any], field: str, complaint: str) -> str:
         for name in above:
             holder = holder[name]
         index, holder = _blamed(raw, holder, last, complaint)
-        numbered += f"{names}[{index}]"
+        numbered += f"{names}[{index!r}]"
     return numbered + rest
 
 
-def _blamed(raw: dict[str, Any], holder: dict[str, Any], name: str, complaint: str) -> tuple[int, Any]:
-    """Number and value of the element of a list that gives this complaint; the list is cut to it."""
-    for i, element in enumerate(holder[name]):
-        holder[name] = [element]
+def _blamed(raw: dict[str, Any], holder: dict[str, Any], name: str, complaint: str) -> tuple[object, Any]:
+    """Return the index or key and the value of the element that gives this complaint. Drop the others."""
+    is_mapping = isinstance(holder[name], dict)
+    for i, element in holder[name].items() if is_mapping else enumerate(holder[name]):
+        holder[name] = {i: element} if is_mapping else [element]
         if _complaint(raw) == complaint:
             return i, element
     raise AssertionError(f"no element of {name} gives the complaint {complaint!r}")
@@ -228,8 +231,10 @@ def _complaint(raw: dict[str, Any]) -> str:
 def _type_at(field: str) -> inspect.Type:
     """The declared type of a field, by its dotted name."""
     found: inspect.Type = inspect.type_info(JobSpec)
-    for name, index in re.findall(r"([a-z_]+)|(\[)", field):
-        if index:
+    for name, index in re.findall(r"([a-z_]+)|(\[)", _KEY.sub("[", field)):
+        if isinstance(found, inspect.DictType):
+            found = found.value_type
+        elif index:
             assert isinstance(found, inspect.VarTupleType)
             found = found.item_type
         else:

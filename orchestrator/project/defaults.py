@@ -12,10 +12,12 @@ from typing import Annotated
 
 import msgspec
 
-from codeconvoy.orchestrator.jobs.job_yaml import did_you_mean
+from codeconvoy.orchestrator.jobs.job_yaml import as_spec, did_you_mean
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
+from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.sandbox.service_presets import service_problems
 
 FILE_NAME = "convoy.toml"
 MAX_BYTES = 64 * 1024
@@ -28,11 +30,13 @@ _MEANINGS = {
     "budget": "The most dollars that one job may cost; 0 means no limit.",
     "parallel": f"How many agents work at once, up to {MAX_PARALLEL}.",
     "protect": "A list of globs, as in a .gitignore, of the files that no agent may change.",
+    "hooks": "Runs on each agent's changed files: pre-commit, husky, lefthook or a command.",
+    "services": "A server that runs beside each agent and each check, in their sandbox.",
 }
 
 
 class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The keys of convoy.toml. Each but `protect` has an option of `convoy run` with the same name."""
+    """The keys of convoy.toml. Up to `parallel`, each has an option of `convoy run` with the same name."""
 
     agent: str | tuple[str, ...] = ()
     prepare: str = ""
@@ -42,6 +46,8 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
     parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
     protect: tuple[str, ...] = ()
+    hooks: str = ""
+    services: dict[str, ServiceSpec] = {}
 
     @property
     def agents(self) -> tuple[str, ...]:
@@ -62,10 +68,17 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         if folder == start:
             return self
         way = os.path.relpath(folder, start)
-        commands = {"prepare": self.prepare, "check": self.check, "recheck": self.recheck}
-        lines = {name: f"cd {shlex.quote(way)} && {line}" for name, line in commands.items() if line}
+
+        def moved(**lines: str) -> dict[str, str]:
+            return {name: f"cd {shlex.quote(way)} && {line}" for name, line in lines.items() if line}
+
         return self.overridden(
-            **lines, check_report=self.check_report and os.path.join(way, self.check_report)
+            **moved(prepare=self.prepare, check=self.check, recheck=self.recheck),
+            check_report=self.check_report and os.path.join(way, self.check_report),
+            services={
+                name: msgspec.structs.replace(one, **moved(start=one.start, ready=one.ready))
+                for name, one in self.services.items()
+            },
         )
 
 
@@ -101,6 +114,8 @@ def read_defaults(path: Path) -> JobDefaults:
         if key not in _MEANINGS:
             reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"
             raise BadInput(str(path), reason, did_you_mean(key, _MEANINGS))
+        if key == "services":
+            _check_services(path, value)
         try:
             msgspec.convert({key: value}, JobDefaults)
         except msgspec.ValidationError as error:
@@ -111,11 +126,30 @@ def read_defaults(path: Path) -> JobDefaults:
     return msgspec.convert(values, JobDefaults)
 
 
+def _check_services(path: Path, value: object) -> None:
+    """Check the services as those of a job file, whose errors name the field."""
+    try:
+        for problem in service_problems(as_spec({"repository": ".", "services": value}).services):
+            raise problem
+    except BadInput as bad:
+        raise BadInput(str(path), f"{bad.field}: {bad.reason}", bad.remedy) from bad
+
+
 def render_defaults(defaults: JobDefaults) -> str:
     """Return the text of a convoy.toml, with a comment on each key."""
     parts = ['# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n']
-    for key, value in msgspec.to_builtins(defaults).items():
-        # JSON's strings, numbers and arrays are valid TOML, except that TOML escapes DEL too.
-        text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
-        parts.append(f"# {_MEANINGS[key]}\n{key} = {text}\n")
+    values = msgspec.to_builtins(defaults)
+    services = values.pop("services", {})
+    parts += (f"# {_MEANINGS[key]}\n{_assignment(key, value)}" for key, value in values.items())
+    for name, service in services.items():
+        variables = service.pop("variables")
+        lines = [_assignment(key, value) for key, value in service.items() if value]
+        lines += (_assignment(f"variables.{key}", value) for key, value in variables.items())
+        parts.append(f"# {_MEANINGS['services']}\n[services.{name}]\n{''.join(lines)}")
     return "\n".join(parts)
+
+
+def _assignment(key: str, value: object) -> str:
+    # JSON's strings, numbers and arrays are valid TOML, except that TOML escapes DEL too.
+    text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+    return f"{key} = {text}\n"

@@ -123,4 +123,6 @@ def job_of_goals(
         check_report=chosen.check_report,
         recheck=chosen.recheck,
         protect=chosen.protect,
+        services=chosen.services,
+        hooks=chosen.hooks,
     )

@@ -34,6 +34,7 @@ def gate_settings(step: Step) -> GateSettings | None:
         seconds=max(1, spec.round_seconds * 2 // 3),
         check_report=spec.check_report,
         recheck=spec.recheck,
+        services=spec.services,
     )
 
 

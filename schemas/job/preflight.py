@@ -10,7 +10,8 @@ from codeconvoy.schemas.tasks import CheckWork, Work
 def start_preflight(step: Step) -> bool:
     """Dispatch the preflight if it is due. Return whether the job has to wait for it."""
     spec, task_id = step.spec, _task_id(step.job)
-    if not step.job.has_preflight or not (spec.prepare or spec.check) or task_id in step.tasks:
+    has_commands = spec.prepare or spec.check or spec.services or spec.hooks
+    if not step.job.has_preflight or not has_commands or task_id in step.tasks:
         return False
     work = CheckWork(
         command=spec.check, prepare=spec.prepare, is_preflight=True, check_report=spec.check_report

@@ -224,6 +224,8 @@ class Step:
             priority=spec.priority,
             directory=spec.directory,
             work=work,
+            services=spec.services,
+            hooks=spec.hooks,
         )
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)

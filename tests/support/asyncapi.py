@@ -13,7 +13,7 @@ import yaml
 
 from codeconvoy.orchestrator.operations.dead_letters import kind_of
 from codeconvoy.orchestrator.processes.access import SUBMITTER, Access, access_by_process
-from codeconvoy.schemas import answers, commands, events, job_spec, messages, submissions
+from codeconvoy.schemas import answers, commands, events, job_spec, messages, services, submissions
 from codeconvoy.schemas.encoding.codec import FILES
 from codeconvoy.schemas.job.state import MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_spec import JobSpec
@@ -141,7 +141,7 @@ def _schemas() -> dict[str, Any]:
     _, found = msgspec.json.schema_components(
         sum(JSON_RECORDS.values(), ()), ref_template="#/components/schemas/{name}"
     )
-    modules = (commands, messages, job_spec, submissions, events, answers)
+    modules = (commands, messages, job_spec, services, submissions, events, answers)
     for name, schema in found.items():
         cls = next(getattr(module, name) for module in modules if hasattr(module, name))
         if "properties" in schema:

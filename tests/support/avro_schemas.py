@@ -44,6 +44,8 @@ def _avro(of: shape.Type, seen: set[str]) -> Any:
         return primitive
     if isinstance(of, shape.VarTupleType):
         return {"type": "array", "items": _avro(of.item_type, seen)}
+    if isinstance(of, shape.DictType):
+        return {"type": "map", "values": _avro(of.value_type, seen)}
     if isinstance(of, shape.UnionType):
         nulls_first = sorted(of.types, key=lambda branch: not isinstance(branch, shape.NoneType))
         return [_avro(branch, seen) for branch in nulls_first]

@@ -41,6 +41,8 @@ def example(of: shape.Type, name: str = "") -> Any:
         return example(next(branch for branch in of.types if not isinstance(branch, shape.NoneType)), name)
     if isinstance(of, shape.VarTupleType):
         return (example(of.item_type, name),)
+    if isinstance(of, shape.DictType):
+        return {"key": example(of.value_type, name)}
     if isinstance(of, shape.EnumType):
         return list(of.cls)[-1]
     if isinstance(of, shape.StrType):

@@ -78,6 +78,8 @@ def _fields(path, info):
                 yield from _fields(f"{path}.{field.encode_name}", field.type)
         case msgspec.inspect.CollectionType():
             yield from _fields(f"{path}[]", info.item_type)
+        case msgspec.inspect.DictType():
+            yield from _fields(f"{path}.NAME", info.value_type)
         case msgspec.inspect.UnionType():
             yield from (line for member in info.types for line in _fields(path, member))
         case msgspec.inspect.EnumType():

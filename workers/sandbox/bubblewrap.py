@@ -77,7 +77,13 @@ def system_files() -> list[str]:
     return [str(path) for path in matching(Path("/etc"), _SYSTEM_FILES)]
 
 
-def bubblewrap_arguments(program: str, view: HostView, filter_descriptor: int, start: str = "") -> list[str]:
+def bubblewrap_arguments(
+    program: str,
+    view: HostView,
+    filter_descriptor: int,
+    start: str = "",
+    variables: Mapping[str, str] | None = None,
+) -> list[str]:
     """bubblewrap's arguments, up to the command. All but the directories of `_INSIDE` is read-only.
 
     Args:
@@ -85,6 +91,7 @@ def bubblewrap_arguments(program: str, view: HostView, filter_descriptor: int, s
         view: what the command sees of the host.
         filter_descriptor: of the filter of system calls.
         start: the folder of the checkout that the command starts in.
+        variables: set for the command alone. In bubblewrap's own environment, LD_PRELOAD would run outside.
     """
     nobody = str(places.NOBODY)
     # The network is the sandbox's own already.
@@ -105,6 +112,8 @@ def bubblewrap_arguments(program: str, view: HostView, filter_descriptor: int, s
     for directory in (places.TEMPORARY, places.HOME, places.CHECKOUT):
         made += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
     made += _host_arguments(view)  # after /tmp, where its paths may be
+    for name, value in (variables or {}).items():
+        made += ["--setenv", name, value]
     return [*made, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
 
 

@@ -8,8 +8,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from codeconvoy.schemas.errors import Unavailable, Unlimited
+from codeconvoy.schemas.errors import ServiceFailed, Unavailable, Unlimited
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.services import Services
 from codeconvoy.workers.sandbox import reporter, sandbox
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import give
@@ -20,6 +21,7 @@ from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.sandbox.report import TestReport, read_report
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
+from codeconvoy.workers.sandbox.services import SandboxServices
 from codeconvoy.workers.sandbox.session import Session
 
 MAX_REPORT_BYTES = 1024**2
@@ -50,6 +52,8 @@ class CommandOutcome:
     """The start and the end of a failed command's output, in which its cause is searched."""
     is_overruled: bool = False
     """The command has exited with 0, and fails only because of its reports."""
+    failed_service: ServiceFailed | None = None
+    """The command counts as not executed, because a service did not start, or has ended before it failed."""
 
 
 async def run(
@@ -66,6 +70,7 @@ async def run(
     log: CommandLog | None = None,
     stdio: Stdio | None = None,
     junit: str = "",
+    services: Services | None = None,
 ) -> CommandOutcome:
     """Run a command in a checkout that nobody else sees. Cancelling kills all of its processes.
 
@@ -82,6 +87,7 @@ async def run(
         log: receives the whole output.
         stdio: see `Sandbox.start`. No output is kept then.
         junit: a glob of the JUnit reports that the command must write, from the top of the checkout.
+        services: started before the command. Their start does not count against its time limit.
 
     Raises:
         Unavailable: the command could not be started at all.
@@ -98,8 +104,11 @@ async def run(
         if install is not None:
             await install(place)
         reports = await place.in_thread(JunitFiles, place.checkout, junit) if junit else None
+        log = log or CommandLog()
+        servers = SandboxServices(place, services or {}, log, directory=directory, read_only=read_only)
         with _Report(place) as report:
             try:
+                await servers.start()
                 session = await place.start(
                     argv,
                     report.environment,
@@ -108,20 +117,28 @@ async def run(
                     directory=directory,
                     stdio=stdio,
                 )
-            except Unlimited as why:
+            except (Unlimited, ServiceFailed) as why:
                 return not_executed(why)
             line = command if isinstance(command, str) else shlex.join(command)
-            outcome = await _finish(place, session, line, log or CommandLog(), limits)
+            outcome = await _finish(place, session, line, log, limits)
             if reports is not None and not outcome.timed_out:
                 found = await place.in_thread(reports.read)
                 outcome = replace(outcome, junit=found if outcome.exit_code else found.accepting_retries())
             if collect is not None:
                 await collect(place, outcome.timed_out or outcome.exit_code > _SIGNALLED)
-            return judge(outcome, report.read(), limits, tests=tests)
+            outcome = judge(outcome, report.read(), limits, tests=tests)
+        try:
+            if outcome.exit_code != 0:
+                await servers.verify()
+        except ServiceFailed as why:
+            return not_executed(why)
+        return outcome
 
 
 def not_executed(why: Unavailable) -> CommandOutcome:
-    """The outcome of a command for which there is no sandbox."""
+    """The outcome of a command for which there is no sandbox, or whose service has failed."""
+    if isinstance(why, ServiceFailed):
+        return CommandOutcome(-1, False, why.reason.encode(), "none", failed_service=why)
     unset = why.limits if isinstance(why, Unlimited) else ()
     return CommandOutcome(-1, False, f"{why.reason}. {why.remedy}".encode(), "none", unset)
 

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import functools
 import json
+import math
 import os
 import platform
 import resource
@@ -18,7 +19,7 @@ import shutil
 import socket
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar, TypeVarTuple
 
@@ -99,6 +100,7 @@ class _Command:
     descriptors: Sequence[int] = ()
     directory: str = ""
     stdio: Stdio | None = None
+    is_beside: bool = False
 
 
 class Sandbox:
@@ -122,7 +124,10 @@ class Sandbox:
         self.layers: Sequence[Path] = ()
         """The directories of the host that are mounted beneath `root`."""
         self._renames, self._callbacks = False, contextlib.ExitStack()
+        self.variables: Mapping[str, str] = {}
+        """A job's variables for all programs. They are set inside, so they have no effect on the launcher."""
         self._session: Session | None = None
+        self._beside: list[Session] = []
         self._threads: list[asyncio.Future[Any]] = []
         self._shared: list[str] = []
         if isinstance(made, Namespaces):
@@ -218,19 +223,38 @@ class Sandbox:
         """
         if self._session is not None:
             self._session.close()
-        else:
+        elif not self._beside:
             await self.in_thread(self._fill_home)
             await self.in_thread(self._add_shared_files)
         given = environment_of(self._stage, self.toolchains, environment or {})
         if self._program is None:
             return await self._launch(_Command(argv, given, stderr, directory=directory, stdio=stdio))
+        variables = {name: value for name, value in self.variables.items() if name not in (environment or {})}
+        command = _Command(argv, given, stderr, read_only, directory=directory, stdio=stdio)
+        return await self._launch_walled(command, variables)
+
+    async def start_beside(
+        self, argv: Sequence[str], variables: Mapping[str, str], *, read_only: Sequence[str], directory: str
+    ) -> Session:
+        """Start a program that runs beside the others until the sandbox is closed. See `start`.
+
+        What it writes to the checkout stays with it, so it is never taken for an agent's edit. The sandbox
+        must be walled. `variables` are added to `self.variables`.
+        """
+        if self._session is None and not self._beside:
+            await self.in_thread(self._fill_home)
+        given = environment_of(self._stage, self.toolchains, {})
+        command = _Command(argv, given, asyncio.subprocess.PIPE, read_only, (), directory, is_beside=True)
+        return await self._launch_walled(command, {**self.variables, **variables})
+
+    async def _launch_walled(self, command: _Command, variables: Mapping[str, str]) -> Session:
+        assert self._program is not None, "the sandbox is walled"
         rules = seccomp.filter_program(platform.machine(), owned_memory_only=not self._counts_memory)
-        view = await self.in_thread(view_of, self.toolchains, read_only, self.checkout)
+        view = await self.in_thread(view_of, self.toolchains, command.read_only, self.checkout)
         with _readable(rules) as descriptor:
-            walled = [*bubblewrap_arguments(self._program, view, descriptor, directory), *argv]
-            return await self._launch(
-                _Command(walled, given, stderr, view.read_only, (descriptor,), stdio=stdio)
-            )
+            walls = bubblewrap_arguments(self._program, view, descriptor, command.directory, variables)
+            walled = replace(command, argv=[*walls, *command.argv], read_only=view.read_only, directory="")
+            return await self._launch(replace(walled, descriptors=(descriptor,)))
 
     def _fill_home(self) -> None:
         """Write the user's tool settings, unless `prepare` has left its own version of them."""
@@ -281,7 +305,10 @@ class Sandbox:
                 os.close(writing)
                 os.close(stdout)
             session = Session(process, output, self._limits.output_bytes)
-            self._session = session
+            if command.is_beside:
+                self._beside.append(session)
+            else:
+                self._session = session
             try:
                 report = await asyncio.to_thread(reports.readline)
             except asyncio.CancelledError:
@@ -295,7 +322,7 @@ class Sandbox:
         if session.unset_limits and not self._lenient:
             await session.kill()
             raise Unlimited(session.unset_limits, _REMEDY)
-        session.begin(self._limits.wall_seconds)
+        session.begin(math.inf if command.is_beside else self._limits.wall_seconds)
         return session
 
     @property
@@ -318,7 +345,9 @@ class Sandbox:
             tick_seconds=limits.tick_seconds,
             lenient=self._lenient,
             directory=command.directory,
-            renames=self._renames,
+            renames=self._renames and not command.is_beside,
+            beside=tuple(session.pid for session in self._beside if not session.has_ended),
+            has_private_writes=command.is_beside,
         )
 
     def listen(self, port: int) -> socket.socket:
@@ -339,9 +368,9 @@ class Sandbox:
         """Kill what runs, and remove all files."""
 
         async def end() -> None:
-            if self._session is not None:
-                await self._session.kill()
-                self._session.close()
+            for session in filter(None, (self._session, *self._beside)):
+                await session.kill()
+                session.close()
             await asyncio.gather(*self._threads, return_exceptions=True)
             self._threads.clear()
             await asyncio.to_thread(self._callbacks.close)

@@ -61,12 +61,17 @@ _REFUSED_EVERYWHERE = (
 _UNKNOWN = (425, 426, 427, 435, 447)
 """io_uring_setup, io_uring_enter, io_uring_register, clone3, memfd_secret: programs do without them where
 the kernel has none. The flags of clone3 lie in memory, where no filter can see them."""
-_MEMORY: Mapping[str, tuple[int, ...]] = {"x86_64": (319, 29, 68), "aarch64": (279, 194, 186)}
-"""memfd_create, shmget, msgget: memory that belongs to no process and no file."""
-_CLONE, _UNSHARE, _IOCTL, _SOCKET, _SOCKETPAIR = range(5)
+_MEMORY: Mapping[str, tuple[int, ...]] = {"x86_64": (319, 68), "aarch64": (279, 186)}
+"""memfd_create, msgget: memory that belongs to no process and no file."""
+_SEGMENT_BYTES = 4096
+"""The largest System V segment that needs no cgroup. PostgreSQL can't start without one of 56 bytes, and an
+IPC namespace holds at most 4,096 segments."""
+_HUGE_PAGES = 0o4000
+"""SHM_HUGETLB, which rounds a segment up to megabytes."""
+_CLONE, _UNSHARE, _IOCTL, _SOCKET, _SOCKETPAIR, _SHMGET = range(6)
 _CONDITIONAL: Mapping[str, tuple[int, ...]] = {
-    "x86_64": (56, 272, 16, 41, 53),
-    "aarch64": (220, 97, 29, 198, 199),
+    "x86_64": (56, 272, 16, 41, 53, 29),
+    "aarch64": (220, 97, 29, 198, 199, 194),
 }
 
 _NAMESPACES = 0x7E020000
@@ -114,6 +119,8 @@ def filter_program(machine: str, *, owned_memory_only: bool = False) -> bytes:
     code += _if_equal(numbers[_IOCTL], _refuse_typing())
     code += _if_equal(numbers[_SOCKET], _known_sockets())
     code += _if_equal(numbers[_SOCKETPAIR], _known_sockets())
+    if owned_memory_only:
+        code += _if_equal(numbers[_SHMGET], _small_segments())
     code.append((_RETURN, 0, 0, _ALLOW))
     return b"".join(struct.pack("=HBBI", *instruction) for instruction in code)
 
@@ -122,9 +129,9 @@ def _error(number: int) -> tuple[int, int, int, int]:
     return (_RETURN, 0, 0, _ERROR | number)
 
 
-def _argument(index: int) -> tuple[int, int, int, int]:
-    """Load the lower half of an argument: the kernel takes no more of those that are looked at here."""
-    return (_LOAD, 0, 0, 16 + 8 * index)
+def _argument(index: int, *, upper: bool = False) -> tuple[int, int, int, int]:
+    """Load one half of an argument. Unless it is a size, the kernel takes only the lower one."""
+    return (_LOAD, 0, 0, 16 + 8 * index + 4 * upper)
 
 
 def _if_equal(value: int, then: _Code) -> _Code:
@@ -144,6 +151,17 @@ def _refuse_bits(bits: int) -> _Code:
 def _refuse_typing() -> _Code:
     refused = (step for value in (_TIOCSTI, _TIOCLINUX) for step in _if_equal(value, [_error(errno.EPERM)]))
     return [_argument(1), *refused, (_RETURN, 0, 0, _ALLOW)]
+
+
+def _small_segments() -> _Code:
+    """Allow shmget for a segment of one page."""
+    refuse = _error(errno.ENOSYS)
+    return [
+        *(_argument(1, upper=True), (_EQUAL, 1, 0, 0), refuse),
+        *(_argument(1), (_GREATER, 0, 1, _SEGMENT_BYTES), refuse),
+        *(_argument(2), (_ANY_BIT, 0, 1, _HUGE_PAGES), refuse),
+        (_RETURN, 0, 0, _ALLOW),
+    ]
 
 
 def _known_sockets() -> _Code:

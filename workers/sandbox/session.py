@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import os
 import signal
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 
 import psutil
 
@@ -66,6 +66,16 @@ class Session:
         self._timer = asyncio.get_running_loop().call_later(START_SECONDS, self._time_out)
         self._cpu_seconds = 0.0
 
+    @property
+    def pid(self) -> int:
+        """The id of the launcher, below which all processes of the program are."""
+        return self._process.pid
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the program has ended."""
+        return self._process.returncode is not None
+
     def begin(self, wall_seconds: float) -> None:
         """The program has started: in so many seconds all of its processes are killed."""
         self._timer.cancel()
@@ -92,7 +102,7 @@ class Session:
         if self._process.stdin is not None:
             self._process.stdin.close()
 
-    async def chunks(self) -> AsyncIterator[bytes]:
+    async def chunks(self) -> AsyncGenerator[bytes, None]:
         """The program's stdout as it comes. The program waits for whoever doesn't read."""
         while chunk := await self._output.reader.read(_CHUNK):
             yield chunk

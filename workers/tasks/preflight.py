@@ -79,6 +79,8 @@ def _judge(
 ) -> Checked:
     output, code = output_of(outcome), outcome.exit_code
     checked = partial(Checked, passed=code == 0, exit_code=code, detail=output)
+    if outcome.failed_service is not None:
+        return checked(executed=False, reason=output, remedy=outcome.failed_service.remedy)
     if outcome.sandbox == "none":
         return checked(executed=False, reason=f"there is no sandbox: {output}", remedy="See `convoy doctor`")
     if code == 0:

@@ -33,6 +33,7 @@ from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.scratch import remove_left_over
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
+from codeconvoy.workers.tasks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, cause_of, output_of
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -87,7 +88,7 @@ class RunnerTasks(Executor):
         seen = await self._files.snapshot(task.workspace, reads, task.after)
         tree = await self._snapshots.read(task.workspace, seen.number)
         async with self._outputs.recording(task) if self._outputs else nullcontext(CommandLog()) as log:
-            commands = SnapshotCommands(self._preparations, directory=task.directory, log=log)
+            commands = SnapshotCommands(self._preparations, task.directory, log, services=task.services)
             if isinstance(task.work, RunWork):
                 result = await self._test(commands, task, task.work, seen, tree)
             elif isinstance(task.work, TrialWork):
@@ -156,9 +157,9 @@ class RunnerTasks(Executor):
 async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: SnapshotTree) -> Checked:
     seconds = task.deadline_seconds * 2 / 3
     if work.is_preflight:
-        return await run_preflight(
-            commands, tree, work.prepare, work.command, min(seconds, CHECK_SECONDS), work.check_report
-        )
+        seconds = min(seconds, CHECK_SECONDS)
+        checked = await run_preflight(commands, tree, work.prepare, work.command, seconds, work.check_report)
+        return await with_hook_trial(checked, HookRunner(task.hooks, commands, work.prepare, seconds), tree)
     outcome = await commands.run(
         work.command, tree, seconds, prepare=work.prepare, tests=False, report=work.check_report
     )

@@ -10,6 +10,7 @@ from functools import partial
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.schemas.services import Services
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
@@ -35,6 +36,8 @@ class SnapshotCommands:
     """The folder of the repository in which `prepare` and the commands start; empty: the top."""
     log: CommandLog = field(default_factory=CommandLog)
     """Receives the whole output of `prepare` and the commands."""
+    services: Services = field(default_factory=dict)
+    """The servers that run beside each command, but not beside `prepare`."""
 
     async def prepare(self, command: str, tree: SnapshotTree) -> Prepared:
         """Run the job's `prepare` on a snapshot, unless its result can be reused. See `Preparations.get`."""
@@ -97,7 +100,7 @@ class SnapshotCommands:
         warm = await self.preparations.warm_start(prepare, tree, prepared, directory=self.directory)
         warm.describe(self.log)
         prepared = warm.files
-        limits = _limits_on(tree, seconds)
+        limits = limits_on(tree, seconds)
         return await run(
             _with_arguments(command, arguments) if arguments else command,
             None,
@@ -111,6 +114,7 @@ class SnapshotCommands:
             log=self.log if stdio is None else None,
             stdio=stdio,
             junit=posixpath.normpath(posixpath.join(self.directory, report)) if report else "",
+            services=self.services,
         )
 
 
@@ -134,7 +138,7 @@ def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
     return ["/bin/sh", "-c", line, "sh", *arguments]
 
 
-def _limits_on(tree: SnapshotTree, seconds: float) -> Limits:
+def limits_on(tree: SnapshotTree, seconds: float) -> Limits:
     """The limits of a command that runs on a copy of these files."""
     return replace(
         FOR_CHECKOUTS,

@@ -202,7 +202,10 @@ def rows(of: inspect.Type, above: str = "") -> Iterator[tuple[str, str]]:
         if isinstance(inner, inspect.StructType):
             yield from rows(inner, f"{name}.")
             continue
-        yield name, "" if field.required else msgspec.json.encode(field.default).decode()
+        default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+        yield name, "" if field.required else msgspec.json.encode(default).decode()
+        if isinstance(inner, inspect.DictType) and isinstance(inner.value_type, inspect.StructType):
+            yield from rows(inner.value_type, f"{name}.NAME.")
         for part in inner.types if isinstance(inner, inspect.UnionType) else ():
             if isinstance(part, inspect.StructType):
                 yield from rows(part, f"{name}.")

@@ -9,6 +9,7 @@ from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
 from codeconvoy.workers.resolution.lock_files import REGENERATE, is_lock_file
+from codeconvoy.workers.sandbox.service_presets import variables_of
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"
@@ -35,6 +36,7 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 def first_message(task: Task, instructions: str) -> str:
     """The task, as the agent is given it."""
     parts = [instructions, task.goal, *map(str, task.answers), _scope(task), protection_notice(task)]
+    parts.append(services_message(task))
     if task.directory:
         parts.append(
             f"You start in the folder {task.directory} of the repository, where the task was given. "
@@ -58,6 +60,17 @@ def protection_notice(task: Task) -> str:
     """Name the files that the job protects; empty if there are none."""
     globs = task.terms.protect
     return f"Don't create, change or delete files that match {listed(globs)}." if globs else ""
+
+
+def services_message(task: Task) -> str:
+    """Name the servers that run in the agent's sandbox; empty if there are none."""
+    if not task.services:
+        return ""
+    names = ", ".join(variables_of(task.services))
+    return (
+        f"These services already run on localhost, for you alone: {', '.join(task.services)}. "
+        f"The check gets fresh ones. {f'Your environment has: {names}.' if names else ''}"
+    ).strip()
 
 
 def _scope(task: Task) -> str:
@@ -234,6 +247,15 @@ def check_message(command: str, output: str) -> str:
     """A check that fails, and did not fail without the agent's edits."""
     output = last_lines(output, MAX_OUTPUT_CHARS)
     return f"With your changes this check fails, and without them it passes: {command}\n\n{output}"
+
+
+def hook_message(output: str, edited: Sequence[str]) -> str:
+    """The refusal of the project's hooks, which have edited these files themselves."""
+    note = f" It has already edited {listed(edited)}: read them again first." if edited else ""
+    output = last_lines(output, MAX_OUTPUT_CHARS)
+    return (
+        f"The project's pre-commit hook refuses your changes. Correct them, not the hook.{note}\n\n{output}"
+    )
 
 
 def with_reasons(files: Mapping[str, str]) -> Sequence[str]:

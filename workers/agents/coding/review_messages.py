@@ -3,7 +3,12 @@
 from collections.abc import Sequence
 
 from codeconvoy.schemas.tasks import ReviewWork, Task
-from codeconvoy.workers.agents.coding.messages import NOTHING_TO_DO, listed, protection_notice
+from codeconvoy.workers.agents.coding.messages import (
+    NOTHING_TO_DO,
+    listed,
+    protection_notice,
+    services_message,
+)
 from codeconvoy.workers.agents.contract import WholeChange
 from codeconvoy.workers.agents.prompt_parts import (
     DATA_NOTICE,
@@ -70,6 +75,7 @@ def _change_parts(task: Task, change: WholeChange) -> Sequence[str]:
         fenced("The author's task", task.goal),
         f"Your copy of the project contains the change. Its whole diff is in ~/{DIFF_FILE}.",
         _if_short(fenced("The diff", change.diff)),
+        services_message(task),
     )
 
 

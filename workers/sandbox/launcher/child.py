@@ -11,6 +11,7 @@ from typing import NoReturn
 from .plan import (
     BIND,
     CHECKOUT,
+    MEMORY,
     NEW_MOUNTS,
     NOBODY,
     NODEV,
@@ -18,7 +19,9 @@ from .plan import (
     PRIVATE,
     READ_ONLY,
     RECURSIVE,
+    REMOUNT_READ_ONLY,
     LaunchPlan,
+    SetUpError,
     call,
     libc,
     mount,
@@ -47,6 +50,22 @@ def _enter_namespaces(plan: LaunchPlan) -> None:
         else:
             os.mknod(target)
         mount(path, target, None, BIND | RECURSIVE)
+    if plan.has_private_writes:
+        _cover_checkout(f"{plan.stage}/{CHECKOUT}")
+
+
+def _cover_checkout(checkout: str) -> None:
+    """Put an overlay on the checkout, for this command alone. Without overlays, make it read-only."""
+    own = f"{MEMORY}/{os.urandom(8).hex()}"  # in the file system whose size is limited
+    os.makedirs(f"{own}/work")
+    os.mkdir(f"{own}/upper")
+    os.chown(f"{own}/upper", NOBODY, NOBODY)
+    try:
+        options = f"userxattr,xino=off,lowerdir={checkout},upperdir={own}/upper,workdir={own}/work"
+        mount("overlay", checkout, "overlay", NOSUID | NODEV, options)
+    except SetUpError:
+        mount(checkout, checkout, None, BIND)
+        mount(None, checkout, None, BIND | REMOUNT_READ_ONLY | NOSUID | NODEV)
 
 
 def _share_streams() -> None:

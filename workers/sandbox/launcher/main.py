@@ -120,7 +120,7 @@ class _Watch:
     def exceeded(self) -> str:
         """What is over its limit; empty: nothing."""
         files = self._bytes_in_files() - self._filled
-        usage = measure(os.getpid(), self._plan.memory_bytes - files)
+        usage = measure((os.getpid(), *self._plan.beside), self._plan.memory_bytes - files)
         if "memory" in self._limits and usage.memory_bytes + files > self._plan.memory_bytes:
             return f"memory: over {self._plan.memory_bytes >> 20} MiB"
         if "processes" in self._limits and usage.threads > self._plan.processes:

@@ -33,11 +33,11 @@ from .plan import (
     mount,
 )
 
-_MAX_USER_NAMESPACES = "8"
-"""bubblewrap makes two at each start, and the kernel takes a moment to forget them."""
 _SIOCSIFFLAGS, _SIOCSIFADDR, _UP = 0x8914, 0x8916, 0x1
 _SECOND_ADDRESS = "127.0.0.2"
 """Without an address besides 127.0.0.1, Yarn adds a warning to its output, which fails snapshot tests."""
+_MAX_USER_NAMESPACES = "40"
+"""bubblewrap makes two for each program and each service, and the kernel takes a moment to forget them."""
 
 
 def _limit_namespaces() -> None:

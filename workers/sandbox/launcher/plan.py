@@ -48,6 +48,10 @@ class LaunchPlan(NamedTuple):
     """Without a sandbox: the folder of the checkout that the command starts in."""
     renames: bool = False
     """Let the command rename directories of the overlay's lower layers."""
+    beside: tuple[int, ...] = ()
+    """Process ids of the launchers of the sandbox's services, which count against the same limits."""
+    has_private_writes: bool = False
+    """What the command writes to the checkout is hidden from the sandbox's other programs."""
 
 
 class SetUpError(Exception):
@@ -58,6 +62,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 NEW_USER, NEW_MOUNTS, NEW_NETWORK = 0x10000000, 0x00020000, 0x40000000
 NOSUID, NODEV, BIND, RECURSIVE, PRIVATE, STRICTATIME = 0x2, 0x4, 0x1000, 0x4000, 0x40000, 0x1000000
+REMOUNT_READ_ONLY = 0x21
 
 
 def call(what: str, result: int) -> None:

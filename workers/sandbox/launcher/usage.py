@@ -1,7 +1,7 @@
 """Measures what a process and its descendants use, if no cgroup counts it."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 
@@ -41,11 +41,11 @@ def _kibibytes(text: str, *names: str) -> int:
     return sum(int(field[1]) for field in fields if field and field[0].rstrip(":") in names)
 
 
-def measure(pid: int, memory_bytes: int) -> ProcessUsage:
-    """What the processes below `pid` use. Shared memory counts once if the sum is over `memory_bytes`."""
+def measure(pids: Iterable[int], memory_bytes: int) -> ProcessUsage:
+    """What the processes below `pids` use. Shared memory counts once if the sum is over `memory_bytes`."""
     resident: dict[int, int] = {}
     threads = 0
-    for process in descendants(pid):
+    for process in (process for pid in pids for process in descendants(pid)):
         try:
             tasks = os.listdir(f"/proc/{process}/task")
         except OSError:  # it has ended

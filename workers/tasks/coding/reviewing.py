@@ -26,6 +26,7 @@ from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of
 from codeconvoy.workers.tasks.coding.runs import AgentRuns
 from codeconvoy.workers.tasks.held_proposals import change_of_file, with_tests
+from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
 
 
 class _WrittenVote(msgspec.Struct, frozen=True):
@@ -80,7 +81,8 @@ async def add_tests(runs: AgentRuns) -> Proposed:
     async with _open_held(runs, work.held) as (run, change):
         check = view.base.check if view else ""
         description = review_messages.tester_message(task, tools.instructions, change, work.writes, check)
-        judge = partial(_judge_tests, run, await run.checkout.collect(), work.writes)
+        hooks = runs.hooks(partial(matches, work.writes))
+        judge = partial(_judge_tests, run, hooks, await run.checkout.collect(), work.writes)
         tests: Sequence[FileChange] = await run.complete(description, judge)
         version = partial(tools.held.files.version, task.workspace, change=work.held.snapshot)
         edits = [edit_of(task, test, (await version(test.path)).offset) for test in tests]
@@ -88,9 +90,11 @@ async def add_tests(runs: AgentRuns) -> Proposed:
 
 
 async def _judge_tests(
-    run: AgentRun, given: Collected, writes: Sequence[str], ended: Ended
+    run: AgentRun, hooks: AgentHooks, given: Collected, writes: Sequence[str], ended: Ended
 ) -> Sequence[FileChange] | Objection:
-    made = await run.checkout.collect()
+    made, refusal = await run.checkout.collect(), None
+    if _differences(given, made):
+        made, refusal = await hooks.apply(run.checkout, made)
     if protected := protected_edits(run.task, made):
         return protected
     edited = _differences(given, made)
@@ -102,7 +106,7 @@ async def _judge_tests(
     # In a later review, the change may have the tests of an earlier one.
     if not tests and NOTHING_TO_DO not in ended.progress.summary.upper():
         return Objection("it wrote no tests, and did not say why", no_change_message())
-    return [tests[path] for path in edited]
+    return refusal or [tests[path] for path in edited]
 
 
 def _differences(given: Collected, made: Collected) -> list[str]:

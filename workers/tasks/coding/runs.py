@@ -1,12 +1,12 @@
 """Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.coding.inbox import Inbox
@@ -32,10 +32,16 @@ from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.sandbox.services import SandboxServices
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
+from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
+from codeconvoy.workers.tasks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.preflight import check_directory
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+
+HOOKS_SHARE = 6
+"""A run of the hooks may take the task's time divided by this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,10 +78,16 @@ class AgentRuns:
 
     def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
         self.tools, self.task = tools, task
-        self.commands = SnapshotCommands(tools.preparations, directory=task.directory, log=log)
+        self.commands = SnapshotCommands(tools.preparations, task.directory, log, services=task.services)
         self.prepare: str = getattr(task.work, "prepare", "")
         self.warnings: list[str] = []
         """The requests of the agent that its sandbox has refused, each with the remedy."""
+
+    def hooks(self, may_write: Callable[[str], bool]) -> AgentHooks:
+        """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
+        task = self.task
+        runner = HookRunner(task.hooks, self.commands, self.prepare, task.deadline_seconds / HOOKS_SHARE)
+        return AgentHooks(runner, may_write, partial(self.tools.writer.report_delay, task))
 
     @asynccontextmanager
     async def open(
@@ -123,6 +135,8 @@ class AgentRuns:
                 else forwarding.to_registries()
             )
             stack.callback(lambda: self.warnings.extend(forwarding.failures))
+            servers = await self._start_services(sandbox, tree, has_edits=draft is not None)
+            await stack.enter_async_context(servers.restarting())
             run = AgentRun(
                 program,
                 task,
@@ -144,6 +158,19 @@ class AgentRuns:
                 await stack.enter_async_context(transcript.recording())
                 run.record = transcript.add
             yield run
+
+    async def _start_services(self, sandbox: Sandbox, tree: SnapshotTree, has_edits: bool) -> SandboxServices:
+        """Start the job's services. A draft may have broken one, and then its agent has to repair it."""
+        task, log = self.task, self.commands.log
+        servers = SandboxServices(
+            sandbox, task.services, log, directory=task.directory, read_only=tree.shared
+        )
+        try:
+            await servers.start()
+        except ServiceFailed as failed:
+            if not has_edits:
+                raise AgentError(f"no agent was started, because {failed.reason}", retryable=True) from failed
+        return servers
 
     async def _open_sandbox(self, tree: SnapshotTree, prepared: Prepared | None) -> Sandbox:
         program = self.tools.program

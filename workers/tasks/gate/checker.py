@@ -86,7 +86,8 @@ class SandboxChecker(Checker):
         command = settings.recheck if request.arguments else head.base.check
         below = await self.snapshots.read(head.name, head.changes)
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
-        commands = SnapshotCommands(self.preparations, settings.directory, request.log or CommandLog())
+        log = request.log or CommandLog()
+        commands = SnapshotCommands(self.preparations, settings.directory, log, services=settings.services)
         try:
             ended = await commands.run(
                 command,
@@ -102,6 +103,11 @@ class SandboxChecker(Checker):
                 raise
             return CheckRun(CheckOutcome.NOT_STARTED, failure_of_prepare(error), exit_code=-1)
         output = output_of(ended) or "no output"
+        if ended.failed_service is not None:
+            if not request.prefix:  # a red head would let proposals land unchecked
+                raise ended.failed_service
+            # The gate then tries the head again, and blames a change only if the service works without it.
+            return CheckRun(CheckOutcome.NOT_STARTED, output, exit_code=-1)
         if ended.sandbox == "none":
             raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
         outcome = _outcome(command, ended, output)

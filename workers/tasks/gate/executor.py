@@ -52,6 +52,7 @@ class GateTasks(Executor):
         assert settings is not None, "checked by the caller"
         ran = work.command, work.prepare, task.directory, work.check_report
         is_same = ran == (head.base.check, settings.prepare, settings.directory, settings.check_report)
+        is_same = is_same and task.services == settings.services
         if is_same and isinstance(made, Proposed) and isinstance(found := made.result, Checked):
             checked = replace(head, changes=made.snapshot)
             if found.passed:

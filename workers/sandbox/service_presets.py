@@ -1,0 +1,170 @@
+"""The ready-made services, and the rules that a job's services must follow."""
+
+import re
+import shlex
+from collections.abc import Callable, Iterator, Mapping
+from urllib.parse import quote, unquote, urlsplit
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.services import Services, ServiceSpec
+
+MAX_SERVICES = 8
+MAX_SERVICE_CHARS = 8_000
+"""Of one service's commands and variables together. Each task of a job carries them."""
+NAME = re.compile(r"[A-Za-z][\w-]{0,62}", re.ASCII)
+VARIABLE = re.compile(r"[A-Za-z_]\w*", re.ASCII)
+OWN_VARIABLES = ("HOME", "PATH", "TMPDIR")
+"""Variables that only the sandbox sets."""
+SCHEMES: Mapping[str, re.Pattern[str]] = {
+    "postgres": re.compile(r"(?:jdbc:)?(?:postgres(?:ql)?|pgsql|psql)(?:\+\w+)?://"),
+    "redis": re.compile(r"(?:redis|valkey)://"),
+}
+"""The beginnings of each preset's URLs."""
+
+_FIND_POSTGRES = """\
+postgres=$(command -v postgres ||
+  ls -dv /usr/lib/postgresql/*/bin/postgres /usr/pgsql-*/bin/postgres 2>/dev/null | tail -n 1)
+bin=$(dirname "$(readlink -f "$postgres")")
+"""
+"""Debian and Red Hat keep the server off the PATH."""
+_POSTGRES = f"""{_FIND_POSTGRES}\
+[ "$postgres" ] || {{ echo "PostgreSQL's server is not installed: apt-get install postgresql"; exit 127; }}
+data=$(mktemp -d)
+"$bin/initdb" -D "$data" -U postgres -A trust -E UTF8 --no-sync >/dev/null || exit
+printf '%%s\\n' %(setup)s |
+  "$bin/postgres" --single -F -D "$data" -c exit_on_error=on postgres >/dev/null || exit
+exec "$bin/postgres" -D "$data" -h 127.0.0.1 -p %(port)d -k /tmp -F -c full_page_writes=off \\
+  -c max_wal_size=128MB -c shared_buffers=32MB
+"""
+"""Its files are in memory already, hence the small log and buffers."""
+_POSTGRES_READY = f'{_FIND_POSTGRES}"$bin/pg_isready" -q -h 127.0.0.1 -p %(port)d 2>/dev/null'
+_REDIS = """\
+server=$(command -v redis-server || command -v valkey-server) ||
+  { echo "Redis' server is not installed: apt-get install redis-server"; exit 127; }
+exec "$server" --bind 127.0.0.1 --port %(port)d --dir "$(mktemp -d)" --save '' %(password)s
+"""
+_LISTENS = "grep -q ' 0100007F:%(port)04X 00000000:0000 0A ' /proc/net/tcp"
+
+
+def resolve(name: str, service: ServiceSpec) -> ServiceSpec:
+    """Return a valid service with the commands and variables of its preset. Its own take precedence."""
+    preset = preset_of(name, service)
+    if not preset:
+        return service
+    made = _PRESETS[preset](service.variables)
+    return ServiceSpec(
+        start=made.start, ready=service.ready or made.ready, variables=made.variables | service.variables
+    )
+
+
+def preset_of(name: str, service: ServiceSpec) -> str:
+    """Return the name of a service's preset; empty if it has its own start command."""
+    return service.preset or ("" if service.start else name)
+
+
+def variables_of(services: Services) -> dict[str, str]:
+    """Return the variables of all services. Of two with one name, an explicit one wins, else the later."""
+    layers = [*(resolve(name, one) for name, one in services.items()), *services.values()]
+    return {name: value for one in layers for name, value in one.variables.items()}
+
+
+def service_problems(services: Services) -> Iterator[BadInput]:
+    """Yield everything that is wrong with a job's services."""
+    if len(services) > MAX_SERVICES:
+        reason = f"{len(services)} are more than {MAX_SERVICES}"
+        yield BadInput("services", reason, "Start several servers with one command")
+    for name, service in services.items():
+        if NAME.fullmatch(name):
+            yield from _problems(f"services.{name}", name, service)
+        else:
+            yield BadInput("services", f"{name!r} is not a valid name", "Use letters, digits, - and _")
+
+
+def _problems(field: str, name: str, service: ServiceSpec) -> Iterator[BadInput]:
+    preset, known = preset_of(name, service), ", ".join(_PRESETS)
+    if service.preset and service.start:
+        yield BadInput(f"{field}.start", "the service has a preset, too", "Leave out preset, or start")
+    elif service.preset and preset not in _PRESETS:
+        yield BadInput(f"{field}.preset", f"unknown preset {preset!r}", f"Set start, or use one of: {known}")
+    elif preset and preset not in _PRESETS:
+        yield BadInput(f"{field}.start", "it is missing", f"Add it, or set preset to one of: {known}")
+    elif not preset and not service.ready.strip():
+        yield BadInput(
+            f"{field}.ready", "it is missing", "Give a command that succeeds once the server is up"
+        )
+    elif preset:
+        try:
+            _PRESETS[preset](service.variables)
+        except ValueError as error:
+            yield BadInput(f"{field}.variables", str(error), "Correct the port or the URL")
+    for variable in service.variables:
+        if not VARIABLE.fullmatch(variable):
+            yield BadInput(f"{field}.variables", f"{variable!r} is not a valid name", "Write it like DB_HOST")
+        elif variable in OWN_VARIABLES:
+            yield BadInput(f"{field}.variables", f"the sandbox sets {variable}", "Set it in the command")
+    texts = (service.start, service.ready, *service.variables, *service.variables.values())
+    if any("\0" in text for text in texts):
+        yield BadInput(field, "it contains a NUL character", "Leave it out")
+    if sum(map(len, texts)) > MAX_SERVICE_CHARS:
+        yield BadInput(
+            field, f"it is over {MAX_SERVICE_CHARS:,} characters", "Put the commands into a script"
+        )
+
+
+def _postgres(variables: Mapping[str, str]) -> ServiceSpec:
+    """Return a server that has each user and database that the variables name, and takes any password."""
+    urls = _urls("postgres", variables)
+    url = urlsplit(urls[0] if urls else "")
+    user = variables.get("POSTGRES_USER") or variables.get("PGUSER") or unquote(url.username or "postgres")
+    database = variables.get("POSTGRES_DB") or variables.get("PGDATABASE") or unquote(url.path[1:]) or user
+    port = _port(variables.get("PGPORT") or url.port or 5432)
+    users = {user, variables.get("PGUSER"), *(unquote(urlsplit(one).username or "") for one in urls)}
+    databases = {database, variables.get("PGDATABASE"), *(unquote(urlsplit(one).path[1:]) for one in urls)}
+    setup = [
+        *(f"CREATE USER {_identifier(one)} SUPERUSER" for one in sorted(filter(None, users - {"postgres"}))),
+        *(f"CREATE DATABASE {_identifier(one)}" for one in sorted(filter(None, databases - {"postgres"}))),
+    ]
+    values = {"port": port, "setup": shlex.join(setup)}
+    return ServiceSpec(
+        start=_POSTGRES % values,
+        ready=_POSTGRES_READY % values,
+        variables={
+            "PGHOST": "127.0.0.1",
+            "PGPORT": str(port),
+            "PGUSER": user,
+            "PGDATABASE": database,
+            "PGSSLMODE": "disable",
+            "DATABASE_URL": f"postgresql://{quote(user, '')}@127.0.0.1:{port}/{quote(database, '')}",
+        },
+    )
+
+
+def _redis(variables: Mapping[str, str]) -> ServiceSpec:
+    """Return a server that stores nothing, with the port and the password that the variables name."""
+    url = urlsplit(next(iter(_urls("redis", variables)), ""))
+    port = _port(variables.get("REDIS_PORT") or url.port or 6379)
+    password = variables.get("REDIS_PASSWORD") or unquote(url.password or "")
+    values = {"port": port, "password": shlex.join(("--requirepass", password)) if password else ""}
+    login = f":{quote(password, '')}@" if password else ""
+    return ServiceSpec(
+        start=_REDIS % values,
+        ready=_LISTENS % values,
+        variables={"REDIS_URL": f"redis://{login}127.0.0.1:{port}"},
+    )
+
+
+_PRESETS: Mapping[str, Callable[[Mapping[str, str]], ServiceSpec]] = {"postgres": _postgres, "redis": _redis}
+
+
+def _urls(preset: str, variables: Mapping[str, str]) -> list[str]:
+    return [value.removeprefix("jdbc:") for value in variables.values() if SCHEMES[preset].match(value)]
+
+
+def _port(value: str | int) -> int:
+    if not (str(value).isdecimal() and 1024 <= int(value) <= 65_535):
+        raise ValueError(f"{value!r} is not a port from 1024 to 65535")
+    return int(value)
+
+
+def _identifier(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'

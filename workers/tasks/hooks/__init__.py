@@ -1,0 +1,1 @@
+"""Runs a project's pre-commit hook on the edits of agents, in a sandbox."""

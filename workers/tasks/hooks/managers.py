@@ -1,0 +1,50 @@
+"""How the pre-commit hook of each hook manager is installed and started."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class HookManager:
+    """The commands for a value of a job's `hooks`. They start at the top of the repository, as in git."""
+
+    command: str
+    install: str = ""
+    """Runs like `prepare`, with a network, and leaves the hooks' own tools in the home."""
+
+
+_OWN_PRE_COMMIT = 'PATH="$HOME/.local/share/pre-commit/bin:$PATH"'
+_INSTALL_PRE_COMMIT = f"""\
+set -e
+pre-commit --version 2>/dev/null || {{
+  python3 -m venv ~/.local/share/pre-commit
+  ~/.local/share/pre-commit/bin/pip install --quiet --retries 1 pre-commit
+}}
+git init -q /tmp/hooks && cp .pre-commit-config.yaml /tmp/hooks && cd /tmp/hooks
+{_OWN_PRE_COMMIT} pre-commit install-hooks"""
+"""In a repository of its own, so that the result depends on the configuration alone."""
+
+MANAGERS: Mapping[str, HookManager] = {
+    "pre-commit": HookManager(f"{_OWN_PRE_COMMIT} pre-commit run", _INSTALL_PRE_COMMIT),
+    # Scripts for husky 5 to 8 source a file that only its installation creates.
+    "husky": HookManager("mkdir -p .husky/_ && : >.husky/_/husky.sh && sh -e .husky/pre-commit"),
+    "lefthook": HookManager("lefthook run pre-commit"),
+}
+CONFIGURATION = re.compile(
+    r"(?:^|/)(?:\.pre-commit-config\.|\.husky/|\.githooks/|\.?lefthook|\.?lint-?staged)"
+)
+"""Matches the paths of the files that define hooks."""
+MISSING_TOOL = re.compile(
+    r"^\W*\S+: (?:(?:line )?\d+: )(?:exec: )?\S+: (?:command )?not found\s*$"  # a shell
+    r"|^\W*(?:Executable `.*` not found|Cannot connect to the Docker daemon)"  # pre-commit
+    r"|^\W*(?:Task failed to spawn: |.*\[ENOENT\]$|.* \(ENOENT\)\.$)"  # lint-staged
+    r"|^\W*npm (?:error|ERR!) code ENOTCACHED",  # npx
+    re.MULTILINE,
+)
+"""Matches a line that reports a program which the sandbox lacks."""
+
+
+def manager_of(hooks: str) -> HookManager:
+    """Return the commands for a job's `hooks`, which names a manager or is a command itself."""
+    return MANAGERS.get(hooks, HookManager(hooks))

@@ -1,0 +1,194 @@
+"""Runs a job's hooks in a fresh checkout, as `git commit` would run them on a staged change."""
+
+import asyncio
+import os
+import posixpath
+import stat
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.events import Mode
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, last_lines, without_colours
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.sandbox.services import SandboxServices
+from codeconvoy.workers.tasks.hooks.managers import CONFIGURATION, MISSING_TOOL, manager_of
+from codeconvoy.workers.tasks.snapshot_commands import OUTPUT_CHARS, SnapshotCommands, limits_on
+
+MAX_SAMPLES = 30
+"""Files on which the hooks are tried before a job."""
+_LIST = ".convoy-hook-edits"
+_SCRIPT = f"""\
+hook=$1 before=$2 after=$(git rev-parse HEAD) || exit
+for folder in "$PWD" "$PWD/$3"; do PATH="$folder/node_modules/.bin:$folder/.venv/bin:$PATH"; done
+git checkout -q -f -B convoy/hooks && git reset -q --soft "$before" || exit
+for pass in 1 2 3; do
+  staged=$(git write-tree)
+  sh -c "$hook"; status=$?
+  [ $status = 0 ] && break
+  git add -u
+  [ "$(git write-tree)" = "$staged" ] && break
+done
+git diff --cached --name-only --no-renames -z "$before" | git update-index -z --remove --stdin
+git diff --cached --name-only --no-renames -z "$after" >~/{_LIST}
+exit $status
+"""
+"""Stages the change on a branch that no hook forbids. If a hook fails after it has fixed files, they are
+staged and it runs again, as a person would do. At the end the staged files that hooks have edited are listed.
+"""
+
+
+class HookEdit(NamedTuple):
+    """A file as the hooks have left it."""
+
+    content: bytes
+    mode: Mode
+
+
+@dataclass(frozen=True, slots=True)
+class HookResult:
+    """What the hooks have made of a change."""
+
+    refusal: str = ""
+    """Their output, if they refuse the change."""
+    obstacle: str = ""
+    """Why they can't judge any change, in one line."""
+    edits: Mapping[str, HookEdit | None] = field(default_factory=dict)
+    """The files that they have changed, by path. None: deleted."""
+
+
+@dataclass(frozen=True, slots=True)
+class HookRunner:
+    """The hooks of one job."""
+
+    hooks: str
+    """The job's `hooks`."""
+    commands: SnapshotCommands
+    prepare: str
+    seconds: float
+    """The time limit of one run."""
+
+    async def run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+        """Run the hooks on the change between two trees. Only what the change causes is a refusal.
+
+        Raises:
+            Unavailable: there is no sandbox.
+        """
+        changed = after.files.since(before.files)
+        return await self._judge(before, after, before, any(map(CONFIGURATION.search, changed)))
+
+    async def describe(self, tree: SnapshotTree) -> str:
+        """Try the hooks on one file of each type, and return a line for the user on whether they run."""
+        before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
+        if obstacle := (await self._judge(before, tree, tree, may_be_broken=False)).obstacle:
+            return f"Warning: {self.warning(obstacle)}"
+        return f"Hooks: {self.hooks!r} runs on each agent's changed files"
+
+    def warning(self, obstacle: str) -> str:
+        """Return the sentence for hooks that can't run."""
+        return f"the hooks can't run, so changes land without {self.hooks!r}: {obstacle}"
+
+    async def _judge(
+        self, before: SnapshotTree, after: SnapshotTree, unchanged: SnapshotTree, may_be_broken: bool
+    ) -> HookResult:
+        """With `may_be_broken`, the change edits the hooks, so even a missing tool may be its fault."""
+        result = await self._run(before, after)
+        if not result.refusal:
+            return result
+        if not may_be_broken and (missing := MISSING_TOOL.search(result.refusal)):
+            return HookResult(obstacle=_line_at(result.refusal, missing.end()))
+        self.commands.log.note("[the hooks run again, without any change]")
+        empty = await self._run(unchanged, unchanged)
+        if empty.refusal:
+            cause = _line_at(empty.refusal, len(empty.refusal))
+            return HookResult(obstacle=f"they fail without any change: {cause}")
+        return empty if empty.obstacle else result
+
+    async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+        commands, manager = self.commands, manager_of(self.hooks)
+        at_top = replace(commands, directory="")
+        try:
+            prepared = await commands.prepare(self.prepare, after) if self.prepare else None
+            tools = await at_top.prepare(manager.install, after) if manager.install else None
+        except AgentError as error:
+            if error.retryable:
+                raise
+            return HookResult(refusal=error.reason.removeprefix(f"{manager.install!r} "))
+        limits = limits_on(after, self.seconds)
+        for result in filter(None, (prepared, tools)):
+            limits = result.add_room(limits)
+        async with await open_sandbox(limits, commands.preparations.policy.for_project(after.clone)) as place:
+            await fill_sandbox(after, prepared, place)
+            if tools is not None:
+                await tools.install(place)
+            servers = SandboxServices(
+                place, commands.services, commands.log, directory=commands.directory, read_only=after.shared
+            )
+            try:
+                await servers.start()
+                base = await asyncio.to_thread(before.commit)
+                session = await place.start(
+                    ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, commands.directory],
+                    read_only=after.shared,
+                    stderr=asyncio.subprocess.STDOUT,
+                )
+                status, tail = await commands.log.record(self.hooks, session, limits.output_bytes)
+                if status != 0:
+                    await servers.verify()
+            except ServiceFailed as failed:
+                return HookResult(obstacle=failed.reason.partition(". Its log")[0])
+            output = last_lines(without_colours(tail.decode(errors="replace")).strip(), OUTPUT_CHARS)
+            if session.timed_out:
+                output += f"\nstopped after {self.seconds:.0f} s"
+            refusal = (output or f"exit status {status}") if status else ""
+            return HookResult(refusal, edits=await place.in_thread(_read_edits, place))
+
+
+async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:
+    """Add a line on the job's hooks to the result of a preflight that lets the job go on."""
+    if not (runner.hooks and preflight.executed):
+        return preflight
+    return msgspec.structs.replace(preflight, reason=f"{preflight.reason}\n{await runner.describe(tree)}")
+
+
+def _read_edits(place: Sandbox) -> dict[str, HookEdit | None]:
+    with Directory(place.home) as home, Directory(place.checkout) as checkout:
+        paths = os.fsdecode(home.read(_LIST, MAX_PROPOSAL_BYTES) or b"").split("\0")
+        edits: dict[str, HookEdit | None] = {}
+        room = MAX_PROPOSAL_BYTES
+        for path in filter(is_normal, filter(None, paths)):
+            content = checkout.read(path, room + 1)
+            if (room := room - len(content or b"")) < 0:
+                raise AgentError(f"the hooks have rewritten more than {MAX_PROPOSAL_BYTES:,} bytes of files")
+            edits[path] = None if content is None else HookEdit(content, _mode_of(checkout, path))
+        return edits
+
+
+def _mode_of(checkout: Directory, path: str) -> Mode:
+    parent, name = posixpath.split(path)
+    with checkout.folder(parent) as folder:
+        mode = os.lstat(name, dir_fd=folder).st_mode
+    return Mode.SYMLINK if stat.S_ISLNK(mode) else Mode.EXECUTABLE if mode & stat.S_IXUSR else Mode.FILE
+
+
+def _samples(paths: Collection[str]) -> list[str]:
+    """Return one file for each of the most frequent extensions: most hooks run only for some types."""
+    by_type: dict[str, list[str]] = {}
+    for path in sorted(paths):
+        by_type.setdefault(posixpath.splitext(path)[1] or posixpath.basename(path), []).append(path)
+    return [same[-1] for same in sorted(by_type.values(), key=len, reverse=True)[:MAX_SAMPLES]]
+
+
+def _line_at(text: str, end: int) -> str:
+    """Return the line of a text in which a match ends."""
+    start = text.rfind("\n", 0, len(text[:end].rstrip())) + 1
+    return text[start:].partition("\n")[0].strip()[:MAX_CAUSE_CHARS]

@@ -7,6 +7,8 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
+
 from codeconvoy.workers.sandbox.command_run import run
 from codeconvoy.workers.sandbox.limits import Limits
 from tests.support.git_repos import repository
@@ -33,6 +35,18 @@ def test_the_sandbox_holds_for_an_ordinary_user_too(tmp_path: Path) -> None:
         text=True,
         cwd=Path.cwd(),
     )
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert " passed" in done.stdout
+
+
+@pytest.mark.postgres
+def test_services_run_for_an_ordinary_user_too() -> None:
+    """Such a user has no cgroup, so the sandbox refuses most shared memory and watches the limits itself."""
+    if os.geteuid() != 0:
+        return  # test_services.py shows it
+    suite = str(Path(__file__).with_name("test_services.py"))
+    again = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-k", "postgres or memory or writes"]
+    done = subprocess.run([*ORDINARY, *again, suite], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert " passed" in done.stdout
 

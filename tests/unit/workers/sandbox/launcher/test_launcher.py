@@ -89,3 +89,8 @@ def test_system_calls_are_filtered(machine: str) -> None:
     assert answer(program, arch, numbers["memfd_create"]) == ALLOWED
     strict = seccomp.filter_program(machine, owned_memory_only=True)
     assert answer(strict, arch, numbers["memfd_create"]) == ENOSYS
+    shmget = {"x86_64": 29, "aarch64": 194}[machine]
+    assert answer(strict, arch, shmget, 1, 56, 0o3600) == ALLOWED  # PostgreSQL's
+    for size, flags in ((4097, 0o3600), (1 << 32 | 56, 0o3600), (56, 0o7600)):  # the last: SHM_HUGETLB
+        assert answer(strict, arch, shmget, 1, size, flags) == ENOSYS
+        assert answer(program, arch, shmget, 1, size, flags) == ALLOWED

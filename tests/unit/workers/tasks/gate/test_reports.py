@@ -5,11 +5,13 @@ import sys
 
 import pytest
 
+from codeconvoy.schemas.errors import ServiceFailed
 from codeconvoy.schemas.events import Entry
-from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
@@ -79,3 +81,19 @@ def test_a_module_whose_report_vanishes_is_a_new_failure(tmp_path):
     check = "cp a/made a/TEST-A.xml; test -e typo || cp b/made b/TEST-shop.CartTest.xml; exit 1"
     workspace = serve(tmp_path, files, {"typo": {"typo": b"x"}}, check, "*/TEST-*.xml").log.workspace
     assert workspace.round("typo").answer.check_cause == "shop.CartTest::adds did not run"
+
+
+def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_land(tmp_path):
+    world = GitWorld(repository(tmp_path / "repo", {"a.txt": b"a\n"}))
+    service = ServiceSpec(start="echo out of disk; exit 1", ready="false")
+    world.imported(check="true", gate=GateSettings(seconds=120, services={"db": service}))
+    world.log.add(world.record(HeadChecked(head=0, passed=True), ""))  # it worked in the preflight
+    edit = Edit(path="b", base=None, result=Entry(blob=blob_id(b"x")), content=b"x")
+    proposed = Proposed(snapshot=0, edits=(edit,), terms=Terms(is_gated=True), result=Worked())
+    world.log.add(world.record(proposed, "task"))
+    files = FileReader(world.log, world.cache)
+    checks = RecordedChecks(SandboxChecker(Snapshots(files), Preparations(world.cache)), world.access.writer)
+    queue = world.log.workspace.gate.queue
+    with pytest.raises(ServiceFailed, match="out of disk"):
+        asyncio.run(Gate(files, world.log, checks).serve(world.log.workspace.name, queue[0].proposal))
+    assert (world.log.workspace.gate.queue, world.log.workspace.changes) == (queue, 0)

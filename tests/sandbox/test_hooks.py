@@ -1,0 +1,116 @@
+"""A project's hooks on an agent's checkout, in real sandboxes."""
+
+import asyncio
+import os
+import stat
+
+import pytest
+
+from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
+from codeconvoy.workers.tasks.hooks.runner import HookRunner
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from tests.support.preparing import Project
+
+STAGED = "git diff --cached --name-only --diff-filter=d -z | xargs -0r"
+FORMAT = f"{STAGED} sed -i 's/ *$//' --"
+NO_DEBUG = "! git diff --cached | grep '^+.*DEBUG'"
+PRE_COMMIT = b"""
+repos:
+  - repo: local
+    hooks:
+      - {id: trim, name: trim, language: system, entry: "sed -i 's/ *$//'", files: txt$}
+      - {id: no-debug, name: no debug, language: pygrep, entry: DEBUG, files: txt$}
+      - {id: lint, name: lint, language: system, entry: no-such-linter, files: js$}
+"""
+
+
+class Hooked(Project):
+    """A project in which an agent writes files, and then ends its turn."""
+
+    def __init__(self, root, hooks, files=(), prepare="", **options):
+        super().__init__(root, {"a.txt": b"a\n", "old.txt": b"DEBUG  \n", **dict(files)})
+        self.use()
+        self.runner = HookRunner(hooks, SnapshotCommands(self.preparations, **options), prepare, 200)
+        self.warnings = []
+
+    def turn(self, files, may_write=lambda path: True):
+        """Return the edits after the hooks, and their objection."""
+
+        async def report(warning):
+            self.warnings.append(warning)
+
+        async def work():
+            self.path = self.root / f"agent-{len(os.listdir(self.root))}"
+            self.path.mkdir()
+            checkout = await Checkouts(FileReader(self.world.log, self.world.cache)).open("w", self.path, 0)
+            for name, content in files.items():
+                (self.path / name).unlink() if content is None else (self.path / name).write_bytes(content)
+            return await AgentHooks(self.runner, may_write, report).apply(checkout, await checkout.collect())
+
+        made, objection = asyncio.run(work())
+        return {edit.path: edit.content for edit in made.edits}, objection
+
+    def describe(self):
+        return asyncio.run(self.runner.describe(self.tree()))
+
+
+def test_a_formatter_edits_only_the_changed_files_and_its_edits_are_kept(tmp_path):
+    project = Hooked(tmp_path, f"{FORMAT}; chmod +x new*; echo junk > junk; echo more >> old.txt")
+    edits = project.turn({"new é.txt": b"new  \n", "a.txt": None})
+    assert edits == ({"new é.txt": b"new\n", "a.txt": None}, None)
+    assert (project.path / "new é.txt").stat().st_mode & stat.S_IXUSR
+
+
+def test_a_hook_that_fails_because_it_has_fixed_files_runs_again(tmp_path):
+    hook = "cp a.txt lock; cp a.txt other; git diff --exit-code"
+    project = Hooked(tmp_path, hook, {"lock": b"a\n", "other": b"a\n"})
+    edits = project.turn({"a.txt": b"b\n"}, lambda path: path != "other")
+    assert edits == ({"a.txt": b"b\n", "lock": b"b\n"}, None)
+
+
+def test_a_refusal_goes_to_the_agent_with_the_files_that_were_formatted(tmp_path):
+    project = Hooked(tmp_path, f"{FORMAT}; {NO_DEBUG}")
+    edits, objection = project.turn({"a.txt": b"DEBUG \n"})
+    assert (edits, project.warnings) == ({"a.txt": b"DEBUG\n"}, [])
+    assert "already edited a.txt" in objection.message
+    assert objection.reason.endswith("refuses its edits: +DEBUG")
+    assert project.describe().startswith("Hooks: ")
+
+
+@pytest.mark.parametrize(
+    ("hook", "cause"),
+    [
+        (f"{STAGED} sh -c no-such-linter sh", "no-such-linter: "),
+        ("echo 3 tests fail; false", "they fail without any change: 3 tests fail"),
+    ],
+)
+def test_hooks_that_cannot_run_are_reported_and_blame_nobody(tmp_path, hook, cause):
+    project = Hooked(tmp_path, hook)
+    assert project.turn({"a.txt": b"b\n"}) == ({"a.txt": b"b\n"}, None)
+    assert cause in project.warnings[0]
+    assert project.describe() == f"Warning: {project.warnings[0]}"
+
+
+def test_husky_finds_what_prepare_has_installed_and_the_services(tmp_path):
+    script = b'. "$(dirname -- "$0")/_/husky.sh"\ntest -e "$FLAG"\nlint\n'
+    files = {".husky/pre-commit": script, "web/lint": f"#!/bin/sh\n{NO_DEBUG}\n".encode()}
+    service = ServiceSpec(start="touch $FLAG; sleep 1000", ready="ls $FLAG", variables={"FLAG": "/tmp/up"})
+    prepare = "install -D lint node_modules/.bin/lint"
+    project = Hooked(tmp_path, "husky", files, prepare, directory="web", services={"db": service})
+    assert project.turn({"a.txt": b"b\n"}) == ({"a.txt": b"b\n"}, None)
+    assert "+DEBUG" in project.turn({"a.txt": b"DEBUG\n"})[1].message
+    assert "not found" in project.turn({".husky/pre-commit": b"lnit\n"})[1].message
+    assert project.warnings == []
+
+
+@pytest.mark.pre_commit
+def test_pre_commit_formats_refuses_and_reports_a_missing_tool(tmp_path):
+    project = Hooked(tmp_path, "pre-commit", {".pre-commit-config.yaml": PRE_COMMIT})
+    assert project.turn({"a.txt": b"b  \n"}) == ({"a.txt": b"b\n"}, None)
+    assert "a.txt:1:DEBUG" in project.turn({"a.txt": b"DEBUG\n"})[1].message
+    assert project.warnings == []
+    assert project.turn({"a.js": b"1\n"})[1] is None
+    assert "Executable `no-such-linter` not found" in project.warnings[0]

@@ -1,0 +1,176 @@
+"""A job's services in real sandboxes."""
+
+import asyncio
+import shlex
+import sys
+from dataclasses import replace
+
+import pytest
+
+from codeconvoy.schemas.errors import ServiceFailed, Unavailable
+from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.sandbox import sandbox as sandbox_module
+from codeconvoy.workers.sandbox import services as services_module
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_run import run
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.sandbox.service_presets import MAX_SERVICES
+from codeconvoy.workers.sandbox.services import SandboxServices
+
+LIMITS = replace(FOR_CHECKOUTS, wall_seconds=200)
+UNTIL_STOPPED = ServiceSpec(
+    start="echo $$ >> /tmp/starts; until rm /tmp/stop 2>/dev/null; do sleep 0.1; done; echo bye; exit 3",
+    ready="test -s /tmp/starts",
+)
+
+
+def python(code):
+    return shlex.join([sys.executable, "-c", code])
+
+
+def beside(command, services, limits=LIMITS, **options):
+    return run(command, None, limits, tests=False, services=services, **options)
+
+
+def output(command, services):
+    outcome = asyncio.run(beside(command, services))
+    assert outcome.exit_code == 0, outcome
+    return outcome.output_tail.decode().strip()
+
+
+@pytest.mark.postgres
+def test_each_sandbox_has_a_postgres_of_its_own_on_the_same_port():
+    service = ServiceSpec(variables={"POSTGRES_USER": "o'brien", "POSTGRES_DB": 'my "shop"'})
+    sql = "create table t (); select current_user, current_database(), inet_server_port()"
+    command = f"psql -Atqc '{sql}' && psql $DATABASE_URL -Atc 'select count(*) from t'"
+
+    async def together():
+        return await asyncio.gather(*(beside(command, {"postgres": service}) for _ in range(2)))
+
+    for outcome in asyncio.run(together()):
+        assert outcome.output_tail.decode().splitlines() == ['o\'brien|my "shop"|5432', "0"]
+
+
+@pytest.mark.postgres
+def test_postgres_follows_the_url_of_the_project_and_is_found_by_its_name():
+    service = ServiceSpec(preset="postgres", variables={"TEST_DB": "postgres://ann:secret@db:5544/tests"})
+    assert output("psql $TEST_DB -Atc 'select current_user'", {"db": service}) == "ann"
+
+
+def test_redis_takes_the_port_and_the_password_of_its_url():
+    service = ServiceSpec(variables={"CACHE": "redis://:p%40ss@localhost:6400/1"})
+    code = """
+import os, redis
+client = redis.from_url(os.environ["REDIS_URL"])
+print(client.incr("n"), client.config_get("port")["port"], client.config_get("requirepass")["requirepass"])
+"""
+    assert output(python(code), {"redis": service}) == "1 6400 p@ss"
+
+
+def test_services_start_in_their_order_and_may_leave_a_daemon():
+    daemon = "(echo {0} >> /tmp/order; exec sleep 1000) &"
+    services = {
+        f"s{n}": ServiceSpec(start=daemon.format(n), ready=f"grep {n} /tmp/order")
+        for n in reversed(range(MAX_SERVICES))
+    }
+    outcome = asyncio.run(beside("cat /tmp/order; exit 5", services))
+    assert (outcome.exit_code, outcome.output_tail.split()) == (5, b"7 6 5 4 3 2 1 0".split())
+
+
+@pytest.mark.parametrize(("end", "status"), [("exit 4", 4), ("true", 0)])
+def test_a_service_that_ends_early_is_reported_with_its_log_and_nothing_runs(end, status):
+    log, service = CommandLog(), ServiceSpec(start=f"echo no licence; {end}", ready="false")
+    outcome = asyncio.run(beside("echo ran", {"db": service}, log=log))
+    assert (outcome.sandbox, outcome.exit_code) == ("none", -1)
+    assert outcome.failed_service.reason == (
+        f"service 'db' has ended with exit status {status} before it was ready. Its log:\nno licence"
+    )
+    assert b"no licence" in log.content()
+    assert b"echo ran" not in log.content()
+
+
+def test_the_wait_for_a_service_ends():
+    async def start():
+        async with await open_sandbox(LIMITS) as sandbox:
+            services = {"db": ServiceSpec(start="sleep 1000", ready="false")}
+            await SandboxServices(sandbox, services, CommandLog(), seconds=1).start()
+
+    with pytest.raises(ServiceFailed, match="'db' was not ready after 1 s"):
+        asyncio.run(start())
+
+
+def test_a_command_that_fails_after_its_service_has_ended_counts_as_not_executed():
+    server = python("import socket; socket.create_server(('', 7000)).accept(); exit('out of disk')")
+    service = ServiceSpec(start=f"exec flock /tmp/lock {server}", ready="grep -q :1B58 /proc/net/tcp")
+    client = python("import socket; socket.create_connection(('localhost', 7000))")
+    outcome = asyncio.run(beside(f"{client}; flock /tmp/lock false", {"db": service}))
+    assert outcome.sandbox == "none"
+    assert "while it was in use. Its log:\nout of disk" in outcome.failed_service.reason
+
+
+def test_a_service_outlasts_the_programs_of_an_agent_and_is_restarted(monkeypatch):
+    monkeypatch.setattr(services_module, "WATCH_SECONDS", (0.05, 0.05))
+    log = CommandLog()
+
+    async def work():
+        async with await open_sandbox(LIMITS) as sandbox:
+
+            async def turn(line):
+                return (await log.record(line, await sandbox.start(["sh", "-c", line]), 100))[1].strip()
+
+            servers = SandboxServices(sandbox, {"db": UNTIL_STOPPED}, log)
+            await servers.start()
+            await turn("true")
+            await servers.verify()
+            assert await turn("grep -ls 'tmp/sto[p]' /proc/[0-9]*/cmdline") == b""  # so `pkill` misses it
+            async with servers.restarting():
+                await turn("touch /tmp/stop")
+                return await turn("until [ $(wc -l < /tmp/starts) = 2 ]; do sleep 0.1; done; echo again")
+
+    assert asyncio.run(work()) == b"again"
+    assert b"exit status 3 while it was in use]\nbye" in log.content()
+
+
+def test_what_a_service_writes_to_the_checkout_stays_with_it():
+    service = ServiceSpec(
+        start="cp a.txt /tmp/seen; echo x | tee a.txt dump; sleep 1000", ready="test -s dump"
+    )
+    outcome = asyncio.run(
+        run(
+            "ls; cat a.txt /tmp/seen",
+            lambda checkout: (checkout / "a.txt").write_text("old\n"),
+            LIMITS,
+            tests=False,
+            services={"db": service},
+        )
+    )
+    assert outcome.output_tail.split() == [b"a.txt", b"old", b"old"]
+
+
+def test_services_count_against_the_memory_of_their_sandbox():
+    hold = "import time; held = b'x' * 120_000_000; open('/tmp/{}', 'w'); "
+    service = ServiceSpec(start=python(hold.format("held") + "time.sleep(1000)"), ready="test -e /tmp/held")
+    limits = replace(LIMITS, memory_bytes=200_000_000)
+    # A cgroup may kill either of the two.
+    command = f"{python(hold.format('too') + 'time.sleep(2)')}; exit 9"
+    assert asyncio.run(beside(command, {}, limits)).exit_code == 9
+    assert (
+        asyncio.run(beside(command.replace("; exit 9", " && exit 9"), {"db": service}, limits)).exit_code != 9
+    )
+
+
+def test_variables_are_set_only_inside_the_sandbox():
+    """Each program that starts with this variable complains, so the launcher and bubblewrap would, too."""
+    service = ServiceSpec(start="sleep 1000", ready="true", variables={"LD_PRELOAD": "/no/such.so"})
+    assert output("true", {"db": service}).count("/no/such.so") == 1
+
+
+def test_without_a_sandbox_no_service_starts(monkeypatch):
+    def unavailable():
+        raise Unavailable("Sandbox", "there is none", "")
+
+    monkeypatch.setattr(sandbox_module, "bubblewrap", unavailable)
+    outcome = asyncio.run(beside("true", {"db": UNTIL_STOPPED}, policy=SandboxPolicy(unsandboxed=True)))
+    assert "no loopback of its own" in outcome.failed_service.reason

@@ -43,9 +43,11 @@ class Unlimited(Unavailable):
 class ServiceFailed(Unavailable):
     """One of a job's services has not started in a sandbox, or has ended there. No agent is at fault."""
 
-    def __init__(self, name: str, what: str) -> None:
+    def __init__(self, name: str, what: str, log: str = "") -> None:
+        self.cause = f"service {name!r} {what}"
+        """The reason without the log."""
         remedy = f"Correct services.{name}, or install its server; `convoy shell` starts it the same way"
-        super().__init__("Sandbox", f"service {name!r} {what}", remedy)
+        super().__init__("Sandbox", f"{self.cause}. Its log:\n{log}" if log else self.cause, remedy)
 
 
 class Exhausted(Unavailable):

@@ -99,3 +99,10 @@ def test_hooks_that_cannot_run_are_named_by_init_and_by_the_job(convoy, repo):
     assert warning in convoy("init", "--agent", "script", "--budget", "0", "--check", "true").good().err
     assert warning in convoy("run", "RUN echo b > b.txt").good().out
     assert warning in json.dumps(convoy("run", "--no-preflight", "RUN echo c > c.txt", "-o", "json").json())
+
+
+def test_a_check_that_needs_docker_is_refused_before_any_agent(convoy):
+    check = "PATH=/nowhere docker compose up -d && true"
+    job = convoy("run", "--agent", "script", "--check", check, "RUN touch b.txt", "-o", "json").json()
+    assert (job["status"], set(job["tasks"])) == ("failed", {"git", "runner"})
+    assert "Docker can't run in a sandbox" in job["reason"]

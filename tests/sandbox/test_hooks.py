@@ -110,7 +110,9 @@ def test_husky_finds_what_prepare_has_installed_and_the_services(tmp_path):
 def test_pre_commit_formats_refuses_and_reports_a_missing_tool(tmp_path):
     project = Hooked(tmp_path, "pre-commit", {".pre-commit-config.yaml": PRE_COMMIT})
     assert project.turn({"a.txt": b"b  \n"}) == ({"a.txt": b"b\n"}, None)
-    assert "a.txt:1:DEBUG" in project.turn({"a.txt": b"DEBUG\n"})[1].message
+    _, objection = project.turn({"a.txt": b"DEBUG\n"})
+    assert "a.txt:1:DEBUG" in objection.message
+    assert objection.reason.endswith("refuses its edits: no-debug failed")
     assert project.warnings == []
     assert project.turn({"a.js": b"1\n"})[1] is None
     assert "Executable `no-such-linter` not found" in project.warnings[0]

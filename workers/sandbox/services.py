@@ -145,4 +145,4 @@ class SandboxServices:
         self._log.note(f"[service {name} {what}]")
         self._log.write(session.errors())
         text = last_lines(without_colours(session.errors().decode(errors="replace")).strip(), _QUOTED_CHARS)
-        raise ServiceFailed(name, f"{what}. Its log:\n{text or '(empty)'}")
+        raise ServiceFailed(name, what, text)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.workers.sandbox.causes import find_cause
+from codeconvoy.workers.tasks.missing_environment import DOCKER_COMMAND_FAILS, NO_DOCKER
 
 _NOT_EXECUTABLE, _NOT_FOUND = 126, 127
 
@@ -30,6 +31,7 @@ _UNKNOWN = (
 
 _SHELL = r"^(?:\S*/)?(?:ba|da)?sh: (?:-c: )?(?:(?:line )?\d+: )?"
 _CANNOT_START = (
+    (DOCKER_COMMAND_FAILS, NO_DOCKER),
     (rf"{_SHELL}(?P<name>\S*/\S+): (?:not found|No such file or directory)$", _FILE),
     (rf"{_SHELL}(?P<name>\S+): (?:command )?not found$", _PROGRAM),
     (rf"{_SHELL}(?P<name>\S+): Permission denied$", _EXECUTABLE),

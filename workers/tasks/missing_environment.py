@@ -18,6 +18,20 @@ _NETWORK = (
     "Checks have no network. Download what they need with `prepare` (--prepare), replace a server by "
     "[services.NAME] in convoy.toml, or leave these tests out of the check"
 )
+NO_DOCKER = (
+    "Docker can't run in a sandbox, and so neither Testcontainers nor Compose. Replace the containers by "
+    "[services.NAME] in convoy.toml, or leave these tests out of the check"
+)
+DOCKER_COMMAND_FAILS = (
+    r"\b(?:docker|docker-compose|podman): (?:(?:command )?not found|No such file or directory)$"
+    r"|Cannot connect to the Docker daemon|(?:failed|trying) to connect to the [Dd]ocker (?:API|daemon)"
+)
+_DOCKER_LIBRARY_FAILS = (
+    r"Could not find a (?:valid Docker environment|working container runtime)"  # Java, Node
+    r"|\bDockerException: Error while fetching server API version|rootless Docker not found"  # Python, Go
+    r"|(?:ENOENT|unix:?) \S*/docker\.sock|SocketNotFoundError\(.*docker\.sock"
+    r"""|(?:spawn|exec:|No such file or directory:) ['"]?docker(?:-compose)?(?:['"]| ENOENT)"""
+)
 _VARIABLE = "Add {name} to the worker's CONVOY_SANDBOX_VARIABLES"
 _FILE = (
     "Checkouts lack the files that git ignores. Create {name} with `prepare`, or share it with the worker's "
@@ -46,6 +60,7 @@ class Lack:
 _A_SERVER, _THE_NETWORK = Lack("a server", _SERVER), Lack("the network", _NETWORK)
 _A_VARIABLE = Lack("the variable {name}", _VARIABLE)
 _LACKS: tuple[tuple[str, Lack], ...] = (
+    (f"{DOCKER_COMMAND_FAILS}|{_DOCKER_LIBRARY_FAILS}", Lack("Docker", NO_DOCKER)),
     (r"Could not resolve host|[Ff]ailure in name resolution|Name or service not known", _THE_NETWORK),
     (r"[Nn]etwork is unreachable|\b(?:EAI_AGAIN|ENETUNREACH)\b|getaddrinfo ENOTFOUND", _THE_NETWORK),
     (r"dial tcp: lookup \S+|UnknownHostException: |could not translate host name", _THE_NETWORK),

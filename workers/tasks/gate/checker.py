@@ -14,6 +14,7 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.sandbox.causes import with_cause
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.junit import argument_for
@@ -107,7 +108,9 @@ class SandboxChecker(Checker):
             if not request.prefix:  # a red head would let proposals land unchecked
                 raise ended.failed_service
             # The gate then tries the head again, and blames a change only if the service works without it.
-            return CheckRun(CheckOutcome.NOT_STARTED, output, exit_code=-1)
+            return CheckRun(
+                CheckOutcome.NOT_STARTED, with_cause(output, ended.failed_service.cause), exit_code=-1
+            )
         if ended.sandbox == "none":
             raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
         outcome = _outcome(command, ended, output)

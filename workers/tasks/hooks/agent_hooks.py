@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
-from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
@@ -35,9 +34,10 @@ class AgentHooks:
             await asyncio.to_thread(_write, checkout, edits)
             made = await checkout.collect()
         if result.refusal:
-            last = result.refusal.rpartition("\n")[2][:MAX_QUOTE_CHARS]
             message = messages.hook_message(result.refusal, list(edits))
-            return made, Objection(f"the project's pre-commit hook refuses its edits: {last}", message)
+            return made, Objection(
+                f"the project's pre-commit hook refuses its edits: {result.cause}", message
+            )
         if made.left_out:
             named = messages.listed(messages.with_reasons(made.left_out))
             return made, Objection(

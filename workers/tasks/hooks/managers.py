@@ -39,10 +39,11 @@ MISSING_TOOL = re.compile(
     r"^\W*\S+: (?:(?:line )?\d+: )(?:exec: )?\S+: (?:command )?not found\s*$"  # a shell
     r"|^\W*(?:Executable `.*` not found|Cannot connect to the Docker daemon)"  # pre-commit
     r"|^\W*(?:Task failed to spawn: |.*\[ENOENT\]$|.* \(ENOENT\)\.$)"  # lint-staged
-    r"|^\W*npm (?:error|ERR!) code ENOTCACHED",  # npx
-    re.MULTILINE,
+    r"|^\W*npm (?:error|ERR!) code ENOTCACHED"  # npx
 )
 """Matches a line that reports a program which the sandbox lacks."""
+FAILED_HOOK = re.compile(r"^(?:- hook id:| *[✗✖🥊]) +(?!\d+ failed)(.+?)(?::|  .*| \(.*s\))?$", re.MULTILINE)
+"""Matches the name of a failed step in the output of pre-commit, lefthook and lint-staged."""
 
 
 def manager_of(hooks: str) -> HookManager:

@@ -12,16 +12,17 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.events import Mode
-from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, last_lines, without_colours
+from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.sandbox.causes import find_cause, shorten
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.services import SandboxServices
-from codeconvoy.workers.tasks.hooks.managers import CONFIGURATION, MISSING_TOOL, manager_of
+from codeconvoy.workers.tasks.hooks.managers import CONFIGURATION, FAILED_HOOK, MISSING_TOOL, manager_of
 from codeconvoy.workers.tasks.snapshot_commands import OUTPUT_CHARS, SnapshotCommands, limits_on
 
 MAX_SAMPLES = 30
@@ -65,6 +66,12 @@ class HookResult:
     edits: Mapping[str, HookEdit | None] = field(default_factory=dict)
     """The files that they have changed, by path. None: deleted."""
 
+    @property
+    def cause(self) -> str:
+        """The refusal in one line."""
+        failed = FAILED_HOOK.findall(self.refusal)
+        return shorten(f"{failed[-1]} failed") if failed else find_cause(self.refusal)
+
 
 @dataclass(frozen=True, slots=True)
 class HookRunner:
@@ -104,13 +111,13 @@ class HookRunner:
         result = await self._run(before, after)
         if not result.refusal:
             return result
-        if not may_be_broken and (missing := MISSING_TOOL.search(result.refusal)):
-            return HookResult(obstacle=_line_at(result.refusal, missing.end()))
+        missing = next(filter(MISSING_TOOL.search, result.refusal.splitlines()), "")
+        if missing and not may_be_broken:
+            return HookResult(obstacle=shorten(missing))
         self.commands.log.note("[the hooks run again, without any change]")
         empty = await self._run(unchanged, unchanged)
         if empty.refusal:
-            cause = _line_at(empty.refusal, len(empty.refusal))
-            return HookResult(obstacle=f"they fail without any change: {cause}")
+            return HookResult(obstacle=f"they fail without any change: {empty.cause}")
         return empty if empty.obstacle else result
 
     async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
@@ -122,7 +129,9 @@ class HookRunner:
         except AgentError as error:
             if error.retryable:
                 raise
-            return HookResult(refusal=error.reason.removeprefix(f"{manager.install!r} "))
+            return HookResult(
+                refusal=error.reason.replace(f"{manager.install!r} has", "their installation has")
+            )
         limits = limits_on(after, self.seconds)
         for result in filter(None, (prepared, tools)):
             limits = result.add_room(limits)
@@ -145,7 +154,7 @@ class HookRunner:
                 if status != 0:
                     await servers.verify()
             except ServiceFailed as failed:
-                return HookResult(obstacle=failed.reason.partition(". Its log")[0])
+                return HookResult(obstacle=failed.cause)
             output = last_lines(without_colours(tail.decode(errors="replace")).strip(), OUTPUT_CHARS)
             if session.timed_out:
                 output += f"\nstopped after {self.seconds:.0f} s"
@@ -186,9 +195,3 @@ def _samples(paths: Collection[str]) -> list[str]:
     for path in sorted(paths):
         by_type.setdefault(posixpath.splitext(path)[1] or posixpath.basename(path), []).append(path)
     return [same[-1] for same in sorted(by_type.values(), key=len, reverse=True)[:MAX_SAMPLES]]
-
-
-def _line_at(text: str, end: int) -> str:
-    """Return the line of a text in which a match ends."""
-    start = text.rfind("\n", 0, len(text[:end].rstrip())) + 1
-    return text[start:].partition("\n")[0].strip()[:MAX_CAUSE_CHARS]

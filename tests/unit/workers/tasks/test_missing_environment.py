@@ -52,3 +52,19 @@ ERROR    shop:retry.py:9 Connection refused
 def test_what_a_check_lacks(output, thing):
     lack = find_lack(output, "config/local.json".__eq__)
     assert (lack and lack.thing) == thing
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?",
+        "E   docker.errors.DockerException: Error while fetching server API version: ('Connection aborted.')",
+        "java.lang.IllegalStateException: Could not find a valid Docker environment. Please see logs",
+        "Error: Could not find a working container runtime strategy",
+        "panic: rootless Docker not found [recovered]",
+        "FileNotFoundError: [Errno 2] No such file or directory: 'docker'",
+        "make: docker-compose: No such file or directory",
+    ],
+)
+def test_tests_that_need_docker_are_recognised(line):
+    assert find_lack(f"{line}\nConnection refused").thing == "Docker"

@@ -171,7 +171,7 @@ def _environment(part: Mapping[str, Any]) -> dict[str, str]:
     for block in map(part.get, _BLOCKS):
         for one in _mappings(block):  # those of a merge key, too
             found |= {name: value for name, value in one.items() if isinstance(value, str)}
-        found |= (line.split("=", 1) for line in _as_list(block) if isinstance(line, str) and "=" in line)
+        found |= (line.partition("=")[::2] for line in _as_list(block) if isinstance(line, str))
     return found
 
 

@@ -164,6 +164,6 @@ def test_an_explicit_variable_wins_over_that_of_a_later_preset():
 @pytest.mark.parametrize(("provider", "fields"), [(CODING_AGENT, []), ("codemod", ["hooks"])])
 def test_a_job_is_refused_if_its_hooks_would_miss_edits(provider, fields):
     job = {"repository": "/r", "goal": "g", "tasks": [{"role": "a", "path": "a.py"}], "hooks": "husky"}
-    spec = as_spec({**job, "pipeline": {"review": [], "test": []}, "services": {"db": {}}})
+    spec = as_spec({**job, "pipeline": {"generate": [], "review": [], "test": []}, "services": {"db": {}}})
     found = problems(spec, {"a": Role(name="a", kind=RoleKind.EDIT, provider=provider, description="")})
     assert [one.field for one in found] == ["services.db.start", *fields]

@@ -32,6 +32,9 @@ def _smallest(schema: Any, named: dict[str, Any], inside: tuple[str, ...] = ()) 
     if schema["type"] == "array":
         assert _smallest(schema["items"], named, inside) > 0, f"items of {schema} may take no bytes"
         return 1
+    if schema["type"] == "map":  # each entry has a key, so it takes a byte
+        _smallest(schema["values"], named, inside)
+        return 1
     named[schema["name"]] = schema
     if schema["type"] == "enum":
         return 1

@@ -2,10 +2,10 @@
 
 import asyncio
 import os
-import stat
 
 import pytest
 
+from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.git.file_reader import FileReader
@@ -48,9 +48,10 @@ class Hooked(Project):
             checkout = await Checkouts(FileReader(self.world.log, self.world.cache)).open("w", self.path, 0)
             for name, content in files.items():
                 (self.path / name).unlink() if content is None else (self.path / name).write_bytes(content)
-            return await AgentHooks(self.runner, may_write, report).apply(checkout, await checkout.collect())
+            hooks = AgentHooks(self.runner, may_write, report)
+            return await hooks.apply(checkout.tree, await checkout.collect())
 
-        made, objection = asyncio.run(work())
+        made, self.changed, objection = asyncio.run(work())
         return {edit.path: edit.content for edit in made.edits}, objection
 
     def describe(self):
@@ -61,7 +62,13 @@ def test_a_formatter_edits_only_the_changed_files_and_its_edits_are_kept(tmp_pat
     project = Hooked(tmp_path, f"{FORMAT}; chmod +x new*; echo junk > junk; echo more >> old.txt")
     edits = project.turn({"new é.txt": b"new  \n", "a.txt": None})
     assert edits == ({"new é.txt": b"new\n", "a.txt": None}, None)
-    assert (project.path / "new é.txt").stat().st_mode & stat.S_IXUSR
+    assert [edit.after.mode for edit in project.changed] == [Mode.EXECUTABLE]
+
+
+def test_a_hook_may_undo_and_delete_files_and_line_ends_are_stored_as_git_stores_them(tmp_path):
+    hook = "git checkout HEAD a.txt; rm -f new; printf 'c\\r\\n' >> b.bat"
+    project = Hooked(tmp_path, hook, {".gitattributes": b"*.bat text eol=crlf\n"})
+    assert project.turn({"a.txt": b"b\n", "new": b"", "b.bat": b"b\r\n"}) == ({"b.bat": b"b\nc\n"}, None)
 
 
 def test_a_hook_that_fails_because_it_has_fixed_files_runs_again(tmp_path):

@@ -25,7 +25,7 @@ from codeconvoy.schemas.results import Asked, Worked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.commit_message import commit_message, title_of
-from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits, undoes_others
+from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits, outside_of, undoes_others
 from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Edits
@@ -43,6 +43,7 @@ from codeconvoy.workers.tasks.coding.others_work import OthersWork, Reconciled, 
 from codeconvoy.workers.tasks.coding.runs import AgentRuns, Tools
 from codeconvoy.workers.tasks.coding.weakening_notes import WeakeningNotes
 from codeconvoy.workers.tasks.concurrent_work import read_earlier_start
+from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.redact_results import clean_text, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
@@ -67,7 +68,9 @@ async def edit(runs: AgentRuns) -> Proposed:
         view = await tools.workspaces.view(task.workspace)
         seconds = task.deadline_seconds / CHECK_SHARE
         check = AgentCheck(view.base.check if view else "", seconds, runs.commands, runs.prepare)
-        first = EditRound(tools, run, check, None if draft else await read_earlier_start(tools.records, task))
+        hooks = runs.hooks(lambda path: not outside_of(task, [path]))
+        began = None if draft else await read_earlier_start(tools.records, task)
+        first = EditRound(tools, run, check, began, hooks=hooks)
         try:
             return await first.complete_and_store(draft, ends)
         except AgentError as error:
@@ -75,7 +78,7 @@ async def edit(runs: AgentRuns) -> Proposed:
                 raise
             logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
     async with runs.open() as run:
-        again = EditRound(tools, run, check, first.others.began, stores_failure=False)
+        again = EditRound(tools, run, check, first.others.began, stores_failure=False, hooks=hooks)
         return await again.complete_and_store(None, ends)
 
 
@@ -97,6 +100,7 @@ class EditRound:
         check: AgentCheck,
         began: int | None = None,
         stores_failure: bool = True,
+        hooks: AgentHooks | None = None,
     ) -> None:
         """Set up a round.
 
@@ -106,9 +110,10 @@ class EditRound:
             check: judges its edits.
             began: if the agent starts over, the snapshot that its discarded work began with.
             stores_failure: the edits replace the stored draft even if the round fails.
+            hooks: format and judge its edits before the check does.
         """
         self.tools, self.run, self.task, self.checkout = tools, run, run.task, run.checkout
-        self._check, self._stores_failure = check, stores_failure
+        self._check, self._hooks, self._stores_failure = check, hooks, stores_failure
         self._proposed: Proposed | None = None
         self.others = OthersWork(tools.checkouts, run.task, run.checkout)
         if began is not None:
@@ -167,7 +172,14 @@ class EditRound:
         self._weakening.end_turn(ended.progress)
         reconcile = partial(self.others.reconcile, await self.checkout.collect())
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
-        objection = await self._find_fault(ended, reconciled)
+        objection, tree = await self._find_fault(ended, reconciled), self.checkout.tree
+        if objection is None and self._hooks is not None:
+            made, changed, objection = await self._hooks.apply(tree, reconciled.made)
+            writes = {one.path: one for one in (*reconciled.writes, *changed)}
+            reconciled = replace(reconciled, made=made, writes=[*writes.values()])
+        if objection is None and (output := await self._check.failure(tree, reconciled.made.edits)):
+            objection = failed_check(self._check.command, output)
+            self._weakening.has_failed_check = True
         if objection is None:
             self._objection = ""
             return reconciled
@@ -181,11 +193,7 @@ class EditRound:
             return undoes_others(reconciled.questions)
         if reconciled.restored and not made.edits:  # all of its work was to undo that of others
             return undoes_others(reconciled.restored)
-        objection = await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made)
-        if objection is None and (output := await self._check.failure(self.checkout.tree, made.edits)):
-            objection = failed_check(self._check.command, output)
-            self._weakening.has_failed_check = True
-        return objection
+        return await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made)
 
     async def _follow_workspace(self, made: Collected) -> str:
         """Update the running agent's checkout. Return a message if files that it knows have changed."""

@@ -1,5 +1,6 @@
 """Has a coding agent review a change, arbitrate a split vote, or add tests to a change."""
 
+import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
@@ -94,7 +95,8 @@ async def _judge_tests(
 ) -> Sequence[FileChange] | Objection:
     made, refusal = await run.checkout.collect(), None
     if _differences(given, made):
-        made, refusal = await hooks.apply(run.checkout, made)
+        made, changed, refusal = await hooks.apply(run.checkout.tree, made)
+        await asyncio.to_thread(run.checkout.write_edits, changed)
     if protected := protected_edits(run.task, made):
         return protected
     edited = _differences(given, made)

@@ -1,15 +1,14 @@
-"""Applies a job's hooks to an agent's checkout: a formatter's edits are kept, and a refusal goes back."""
+"""Applies a job's hooks to an agent's edits: a formatter's edits are kept, and a refusal goes back."""
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
 
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
-from codeconvoy.workers.checkouts.checkout import Checkout, Collected
-from codeconvoy.workers.checkouts.update import with_edits
-from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.tasks.hooks.runner import HookEdit, HookRunner
+from codeconvoy.workers.checkouts.checkout import Collected
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.tasks.hooks.runner import HookRunner
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,34 +21,28 @@ class AgentHooks:
     report: Callable[[str], Awaitable[None]]
     """Passes a warning on to the job."""
 
-    async def apply(self, checkout: Checkout, made: Collected) -> tuple[Collected, Objection | None]:
-        """Run the hooks on the edits of an agent whose turn has ended. Return the edits as they are then."""
+    async def apply(
+        self, tree: SnapshotTree, made: Collected
+    ) -> tuple[Collected, Sequence[FileChange], Objection | None]:
+        """Run the hooks on an agent's edits of a snapshot. Its checkout stays as it is.
+
+        Returns:
+            The edits as the hooks have left them, the files that the hooks have changed, and their refusal.
+        """
         if not (self.runner.hooks and made.edits):
-            return made, None
-        result = await self.runner.run(checkout.tree, with_edits(checkout.tree, made.edits))
+            return made, (), None
+        result = await self.runner.run(tree, with_edits(tree, made.edits))
         if result.obstacle:
             await self.report(self.runner.warning(result.obstacle))
-        edits = {path: edit for path, edit in result.edits.items() if self.may_write(path)}
-        if edits:
-            await asyncio.to_thread(_write, checkout, edits)
-            made = await checkout.collect()
-        if result.refusal:
-            message = messages.hook_message(result.refusal, list(edits))
-            return made, Objection(
-                f"the project's pre-commit hook refuses its edits: {result.cause}", message
-            )
-        if made.left_out:
-            named = messages.listed(messages.with_reasons(made.left_out))
-            return made, Objection(
-                f"the hooks' edits can't be taken: {named}", messages.left_out_message(named)
-            )
-        return made, None
-
-
-def _write(checkout: Checkout, edits: Mapping[str, HookEdit | None]) -> None:
-    with Directory(checkout.path) as directory:
-        for path in (path for path, edit in edits.items() if edit is None):
-            directory.remove(path)
-        for path, edit in edits.items():
-            if edit is not None:
-                directory.write(path, edit.content, mode=edit.mode)
+        changed = [edit for edit in result.edits if self.may_write(edit.path)]
+        edits = {edit.path: edit for edit in (*made.edits, *changed)}
+        made = replace(
+            made,
+            edits=tuple(edit for edit in edits.values() if edit.before != edit.after),
+            reads={path: number for path, number in made.reads.items() if path not in edits},
+        )
+        if not result.refusal:
+            return made, changed, None
+        reason = f"the project's pre-commit hook refuses its edits: {result.cause}"
+        message = messages.hook_message(result.refusal, [edit.path for edit in changed])
+        return made, changed, Objection(reason, message)

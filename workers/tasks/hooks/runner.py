@@ -3,21 +3,21 @@
 import asyncio
 import os
 import posixpath
-import stat
-from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
 
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
-from codeconvoy.schemas.events import Mode
+from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import last_lines, without_colours
-from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.causes import find_cause, shorten
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
@@ -27,7 +27,10 @@ from codeconvoy.workers.tasks.snapshot_commands import OUTPUT_CHARS, SnapshotCom
 
 MAX_SAMPLES = 30
 """Files on which the hooks are tried before a job."""
-_LIST = ".convoy-hook-edits"
+_EDITS = ".convoy-hook-edits"
+"""A folder in the home, for git's raw diff of the hooks' edits and for their blobs."""
+_LISTED = re.compile(rb":\d+ (\d+) [0-9a-f]+ ([0-9a-f]+) \w\0([^\0]+)\0")
+_MODES = {b"100644": Mode.FILE, b"100755": Mode.EXECUTABLE, b"120000": Mode.SYMLINK}
 _SCRIPT = f"""\
 hook=$1 before=$2 after=$(git rev-parse HEAD) || exit
 for folder in "$PWD" "$PWD/$3"; do PATH="$folder/node_modules/.bin:$folder/.venv/bin:$PATH"; done
@@ -40,19 +43,15 @@ for pass in 1 2 3; do
   [ "$(git write-tree)" = "$staged" ] && break
 done
 git diff --cached --name-only --no-renames -z "$before" | git update-index -z --remove --stdin
-git diff --cached --name-only --no-renames -z "$after" >~/{_LIST}
+mkdir -p ~/{_EDITS} && git diff-index --cached -z "$after" >~/{_EDITS}/list || exit
+git diff-index --cached --diff-filter=d "$after" | while read -r _ _ _ blob _; do
+  git cat-file blob "$blob" >~/{_EDITS}/"$blob"
+done
 exit $status
 """
 """Stages the change on a branch that no hook forbids. If a hook fails after it has fixed files, they are
 staged and it runs again, as a person would do. At the end the staged files that hooks have edited are listed.
 """
-
-
-class HookEdit(NamedTuple):
-    """A file as the hooks have left it."""
-
-    content: bytes
-    mode: Mode
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +62,8 @@ class HookResult:
     """Their output, if they refuse the change."""
     obstacle: str = ""
     """Why they can't judge any change, in one line."""
-    edits: Mapping[str, HookEdit | None] = field(default_factory=dict)
-    """The files that they have changed, by path. None: deleted."""
+    edits: Sequence[FileChange] = ()
+    """The files that they have changed, as edits of the tree before the change."""
 
     @property
     def cause(self) -> str:
@@ -159,7 +158,7 @@ class HookRunner:
             if session.timed_out:
                 output += f"\nstopped after {self.seconds:.0f} s"
             refusal = (output or f"exit status {status}") if status else ""
-            return HookResult(refusal, edits=await place.in_thread(_read_edits, place))
+            return HookResult(refusal, edits=await place.in_thread(_read_edits, place, before))
 
 
 async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:
@@ -169,24 +168,20 @@ async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: Snapshot
     return msgspec.structs.replace(preflight, reason=f"{preflight.reason}\n{await runner.describe(tree)}")
 
 
-def _read_edits(place: Sandbox) -> dict[str, HookEdit | None]:
-    with Directory(place.home) as home, Directory(place.checkout) as checkout:
-        paths = os.fsdecode(home.read(_LIST, MAX_PROPOSAL_BYTES) or b"").split("\0")
-        edits: dict[str, HookEdit | None] = {}
-        room = MAX_PROPOSAL_BYTES
-        for path in filter(is_normal, filter(None, paths)):
-            content = checkout.read(path, room + 1)
-            if (room := room - len(content or b"")) < 0:
-                raise AgentError(f"the hooks have rewritten more than {MAX_PROPOSAL_BYTES:,} bytes of files")
-            edits[path] = None if content is None else HookEdit(content, _mode_of(checkout, path))
-        return edits
-
-
-def _mode_of(checkout: Directory, path: str) -> Mode:
-    parent, name = posixpath.split(path)
-    with checkout.folder(parent) as folder:
-        mode = os.lstat(name, dir_fd=folder).st_mode
-    return Mode.SYMLINK if stat.S_ISLNK(mode) else Mode.EXECUTABLE if mode & stat.S_IXUSR else Mode.FILE
+def _read_edits(place: Sandbox, tree: SnapshotTree) -> list[FileChange]:
+    """Read the files that the script has listed, as edits of a tree."""
+    edits, room = [], MAX_PROPOSAL_BYTES
+    with Directory(place.home) as home:
+        for mode, blob, name in _LISTED.findall(home.read(f"{_EDITS}/list", MAX_PROPOSAL_BYTES) or b""):
+            path, entry, content = os.fsdecode(name), None, None
+            if mode in _MODES:
+                content = home.read(f"{_EDITS}/{blob.decode()}", room + 1)
+                if content is None or (room := room - len(content)) < 0:
+                    raise AgentError(f"the hooks' edits are over {MAX_PROPOSAL_BYTES:,} bytes, or unreadable")
+                entry = Entry(blob=blob_id(content), mode=_MODES[mode])
+            if not tree.obstacle(path):
+                edits.append(FileChange(path, tree.files.get(path), entry, content))
+    return edits
 
 
 def _samples(paths: Collection[str]) -> list[str]:

@@ -13,6 +13,7 @@ from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from tests.support.preparing import Project
+from tests.support.waits import WAIT_SECONDS
 
 STAGED = "git diff --cached --name-only --diff-filter=d -z | xargs -0r"
 FORMAT = f"{STAGED} sed -i 's/ *$//' --"
@@ -33,7 +34,7 @@ class Hooked(Project):
     def __init__(self, root, hooks, files=(), prepare="", **options):
         super().__init__(root, {"a.txt": b"a\n", "old.txt": b"DEBUG  \n", **dict(files)})
         self.use()
-        self.runner = HookRunner(hooks, SnapshotCommands(self.preparations, **options), prepare, 200)
+        self.runner = HookRunner(hooks, SnapshotCommands(self.preparations, **options), prepare, WAIT_SECONDS)
         self.warnings = []
 
     def turn(self, files, may_write=lambda path: True):

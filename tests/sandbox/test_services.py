@@ -18,8 +18,9 @@ from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.sandbox.service_presets import MAX_SERVICES
 from codeconvoy.workers.sandbox.services import SandboxServices
+from tests.support.waits import WAIT_SECONDS
 
-LIMITS = replace(FOR_CHECKOUTS, wall_seconds=200)
+LIMITS = replace(FOR_CHECKOUTS, wall_seconds=WAIT_SECONDS)
 UNTIL_STOPPED = ServiceSpec(
     start="echo $$ >> /tmp/starts; until rm /tmp/stop 2>/dev/null; do sleep 0.1; done; echo bye; exit 3",
     ready="test -s /tmp/starts",

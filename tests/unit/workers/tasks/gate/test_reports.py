@@ -20,6 +20,7 @@ from codeconvoy.workers.tasks.gate.gate import Gate
 from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
 from tests.support.git_repos import git, repository
 from tests.support.git_world import GitWorld
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = pytest.mark.sandbox
 
@@ -86,7 +87,7 @@ def test_a_module_whose_report_vanishes_is_a_new_failure(tmp_path):
 def test_a_service_that_fails_on_the_head_too_blames_nobody_and_lets_nothing_land(tmp_path):
     world = GitWorld(repository(tmp_path / "repo", {"a.txt": b"a\n"}))
     service = ServiceSpec(start="echo out of disk; exit 1", ready="false")
-    world.imported(check="true", gate=GateSettings(seconds=120, services={"db": service}))
+    world.imported(check="true", gate=GateSettings(seconds=int(WAIT_SECONDS), services={"db": service}))
     world.log.add(world.record(HeadChecked(head=0, passed=True), ""))  # it worked in the preflight
     edit = Edit(path="b", base=None, result=Entry(blob=blob_id(b"x")), content=b"x")
     proposed = Proposed(snapshot=0, edits=(edit,), terms=Terms(is_gated=True), result=Worked())

@@ -42,7 +42,7 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """The number of the last message of the user that the agent has read."""
     overlaps: tuple[Overlap, ...] = ()
     warnings: tuple[str, ...] = ()
-    """Requests of a coding agent that its sandbox has refused, each with the remedy."""
+    """Requests of a coding agent that its sandbox has refused, and hooks that could not run."""
     reply: str = ""
     """The agent's final message in a round with feedback, for its reviewers."""
 

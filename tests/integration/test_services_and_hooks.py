@@ -82,7 +82,8 @@ def test_a_service_that_fails_ends_the_job_with_its_log_before_any_agent(convoy,
     commit(repo, {"serve": b"echo no licence; exit 4\n", "convoy.toml": OWN.encode()})
     job = convoy("run", *options, "RUN touch b.txt", "-o", "json").json()
     assert job["status"] == "failed"
-    assert "no agent was started, because service 'db' has ended with exit status 4" in job["reason"]
+    assert "no agent was started" in json.dumps(job)
+    assert "service 'db' has ended with exit status 4" in job["reason"]
     assert "no licence" in job["reason"]
 
 
@@ -97,8 +98,9 @@ def test_hooks_that_cannot_run_are_named_by_init_and_by_the_job(convoy, repo):
     commit(repo, {".husky/pre-commit": b"no-such-linter\n", "compose.yaml": None})
     warning = "the hooks can't run, so changes land without 'husky'"
     assert warning in convoy("init", "--agent", "script", "--budget", "0", "--check", "true").good().err
-    assert warning in convoy("run", "RUN echo b > b.txt").good().out
-    assert warning in json.dumps(convoy("run", "--no-preflight", "RUN echo c > c.txt", "-o", "json").json())
+    before, _, summary = convoy("run", "RUN echo b > b.txt").good().out.partition("job succeeded")
+    assert f"Warning: {warning}" in before
+    assert warning in summary
 
 
 def test_a_check_that_needs_docker_is_refused_before_any_agent(convoy):

@@ -40,16 +40,13 @@ class Hooked(Project):
     def turn(self, files, may_write=lambda path: True):
         """Return the edits after the hooks, and their objection."""
 
-        async def report(warning):
-            self.warnings.append(warning)
-
         async def work():
             self.path = self.root / f"agent-{len(os.listdir(self.root))}"
             self.path.mkdir()
             checkout = await Checkouts(FileReader(self.world.log, self.world.cache)).open("w", self.path, 0)
             for name, content in files.items():
                 (self.path / name).unlink() if content is None else (self.path / name).write_bytes(content)
-            hooks = AgentHooks(self.runner, may_write, report)
+            hooks = AgentHooks(self.runner, may_write, self.warnings.append)
             return await hooks.apply(checkout.tree, await checkout.collect())
 
         made, self.changed, objection = asyncio.run(work())

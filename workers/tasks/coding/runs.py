@@ -81,13 +81,13 @@ class AgentRuns:
         self.commands = SnapshotCommands(tools.preparations, task.directory, log, services=task.services)
         self.prepare: str = getattr(task.work, "prepare", "")
         self.warnings: list[str] = []
-        """The requests of the agent that its sandbox has refused, each with the remedy."""
+        """The requests that the agent's sandbox has refused, and hooks that could not run."""
 
     def hooks(self, may_write: Callable[[str], bool]) -> AgentHooks:
         """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
         task = self.task
         runner = HookRunner(task.hooks, self.commands, self.prepare, task.deadline_seconds / HOOKS_SHARE)
-        return AgentHooks(runner, may_write, partial(self.tools.writer.report_delay, task))
+        return AgentHooks(runner, may_write, self.warnings.append)
 
     @asynccontextmanager
     async def open(

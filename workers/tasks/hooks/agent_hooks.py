@@ -1,6 +1,6 @@
 """Applies a job's hooks to an agent's edits: a formatter's edits are kept, and a refusal goes back."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.workers.agents.coding import messages
@@ -18,7 +18,7 @@ class AgentHooks:
     runner: HookRunner
     may_write: Callable[[str], bool]
     """Whether the task may edit a path. The hooks' edits of other files are dropped."""
-    report: Callable[[str], Awaitable[None]]
+    report: Callable[[str], None]
     """Passes a warning on to the job."""
 
     async def apply(
@@ -33,7 +33,7 @@ class AgentHooks:
             return made, (), None
         result = await self.runner.run(tree, with_edits(tree, made.edits))
         if result.obstacle:
-            await self.report(self.runner.warning(result.obstacle))
+            self.report(self.runner.warning(result.obstacle))
         changed = [edit for edit in result.edits if self.may_write(edit.path)]
         edits = {edit.path: edit for edit in (*made.edits, *changed)}
         made = replace(

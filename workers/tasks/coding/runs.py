@@ -137,6 +137,8 @@ class AgentRuns:
             stack.callback(lambda: self.warnings.extend(forwarding.failures))
             servers = await self._start_services(sandbox, tree, has_edits=draft is not None)
             await stack.enter_async_context(servers.restarting())
+            for name in variables.keys() & {"no_proxy", "NO_PROXY"}:  # services are on the loopback, too
+                variables[name] = ",".join((variables[name], *task.services))
             run = AgentRun(
                 program,
                 task,

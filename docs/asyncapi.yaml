@@ -771,6 +771,17 @@ components:
           items:
             type: string
           default: []
+        services:
+          description: The servers that the tests need, by name. They start in this order, in each sandbox.
+          type: object
+          additionalProperties:
+            $ref: '#/components/schemas/ServiceSpec'
+          default: {}
+        hooks:
+          description: 'The project''s pre-commit hook: `pre-commit`, `husky`, `lefthook` or a shell command. It
+            runs in a sandbox on the files that a coding agent has changed.'
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -974,6 +985,32 @@ components:
       required:
       - key
       - task_id
+      additionalProperties: false
+    ServiceSpec:
+      title: ServiceSpec
+      description: A server that runs beside each agent and each check, on the loopback of their sandbox.
+      type: object
+      properties:
+        preset:
+          description: 'A ready-made service: `postgres` or `redis`. Without `start`, the default is the service''s
+            name.'
+          type: string
+          default: ''
+        start:
+          description: A shell command that runs the server.
+          type: string
+          default: ''
+        ready:
+          description: A shell command that succeeds once the server accepts requests.
+          type: string
+          default: ''
+        variables:
+          description: Environment variables for the service, the agents, the tests and the check.
+          type: object
+          additionalProperties:
+            type: string
+          default: {}
+      required: []
       additionalProperties: false
     Strategy:
       title: Strategy

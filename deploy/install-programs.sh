@@ -21,7 +21,6 @@ declare -A CONDA_PACKAGES=(
     [etcd]="etcd=3.4"
     [gitea]="gitea=1.25"
     [go]="go-nocgo"
-    [gradle]="gradle=9"
     [helm]="kubernetes-helm=4.2"
     [kube-apiserver]="kubernetes-server=1.34"
     [kube-controller-manager]="kubernetes-server=1.34"

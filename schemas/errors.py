@@ -57,6 +57,20 @@ class Exhausted(Unavailable):
         super().__init__("worker's machine", reason, "Free some; the task is tried again")
 
 
+class Paused(Unavailable):
+    """A task waits for something that may take hours. That time counts against no deadline."""
+
+    seconds: float = float("inf")
+    """Until the pause ends, if that is known."""
+
+
+class DiskFull(Paused):
+    """A disk that the fleet writes to is full, or nearly so."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__("Disk", reason, "No agent starts until you make room", retry_within=5.0)
+
+
 class AccessDenied(Unavailable):
     """A git remote does not accept the worker's credentials."""
 

@@ -277,6 +277,29 @@ class CommandSubmitted(
     """A hash of the action, which distinguishes a repetition from another command under the same key."""
 
 
+class Heartbeat(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Heartbeat"):
+    """The orchestrator runs, and has had nothing else to write about the job for a while."""
+
+    at: int
+    """Milliseconds since the epoch, by the orchestrator's clock."""
+
+
+class FleetPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FleetPaused"):
+    """The fleet could not run for a while. That time counts against no deadline."""
+
+    since: int
+    """Milliseconds since the epoch, by the orchestrator's clock, as is `until`."""
+    until: int
+
+
+class WorkPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.WorkPaused"):
+    """A worker waits for a usage limit to end, or for disk space. That time counts against no deadline."""
+
+    reason: str
+    seconds: int
+    """From now on. If the wait lasts longer, the worker reports it again."""
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested
@@ -293,6 +316,9 @@ FactPayload = (
     | TaskRestored
     | Queued
     | CommandSubmitted
+    | Heartbeat
+    | FleetPaused
+    | WorkPaused
 )
 
 

@@ -7,7 +7,7 @@ import asyncio
 import os
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from enum import StrEnum
 from typing import Annotated, Any, TypeVar
 
@@ -17,13 +17,14 @@ from redis.exceptions import RedisError
 from rich.cells import cell_len
 from rich.console import Console
 
-from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
+from codeconvoy.orchestrator.fleet.connection import check_partitions, connect, written_folders
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted as counted
 from codeconvoy.orchestrator.fleet.wording import duration as duration
 from codeconvoy.orchestrator.local.leases import has_history, lease
+from codeconvoy.orchestrator.local.outages import OutageNotes, uses_local_fleet
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
@@ -153,11 +154,18 @@ def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False,
             found.append(await work(fleet))
 
     try:
-        with nullcontext() if prepares else stored_fleet(writes=writes):
+        with nullcontext() if prepares else stored_fleet(writes=writes), _printing_outages():
             asyncio.run(run())
     except RedisError as error:
         raise redis_unavailable(error) from error
     return found[0]
+
+
+def _printing_outages() -> AbstractContextManager[None]:
+    """Print the outages of a local fleet while the context is open."""
+    if not uses_local_fleet(settings := load_settings()):
+        return nullcontext()
+    return OutageNotes(settings.data, written_folders(settings), print_note).printing()
 
 
 async def _check_partitions(fleet: Fleet) -> None:

@@ -9,6 +9,7 @@ import typer
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.cli.common import stderr
+from codeconvoy.orchestrator.cli.outages import read_patiently
 from codeconvoy.orchestrator.cli.own_fleet import Interrupted
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.jobs.submit import cancel, user_name
@@ -72,7 +73,8 @@ async def _cancel_and_wait(fleet: Fleet, job_id: str) -> bool:
     with suppress(TimeoutError):
         async with asyncio.timeout(PUBLISH_SECONDS):
             while True:
-                if (job := await fleet.jobs().job(job_id)) is not None and job.ended:
+                job = await read_patiently(lambda: fleet.jobs().job(job_id))
+                if job is not None and job.ended:
                     return True
                 await asyncio.sleep(_POLL_SECONDS)
     return False

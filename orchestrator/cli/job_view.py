@@ -176,6 +176,8 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
             for one in state.weakened
         ],
         "facts": job.facts,
+        "paused": job.pause_reason(now),
+        "paused_seconds": job.paused_ms / 1000,
     }
 
 
@@ -196,6 +198,7 @@ def changes(before: JobState | None, after: JobState) -> Iterator[str]:
         yield from _order_changes(after, old, state)
     yield from _prepare_runs(before, after)
     yield from _delays(before, after)
+    yield from _pauses(before, after)
     yield from new_decisions(before, after)
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
@@ -286,6 +289,16 @@ def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
         others = f" and {len(states) - 1} more" if len(states) > 1 else ""
         what = f"{role} {plain(subject_of(states[0].task))}".rstrip()
         yield f"{what}{others}: delayed: {_short(trouble_of(states[0]))}"
+
+
+def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
+    """Pauses that have begun since the look before, or that have ended if they were the whole fleet's."""
+    reason = after.pause_reason(after.updated_at)
+    if reason and (before is None or before.pause_reason(after.updated_at) != reason):
+        yield f"paused: {plain(reason)}"
+    if before is not None and before.pause == after.pause and after.paused_ms > before.paused_ms:
+        length = duration((after.paused_ms - before.paused_ms) / 1000)
+        yield f"the fleet was interrupted; all deadlines are {length} later"
 
 
 def standstill(look: "Look | None", running: Collection[str]) -> str:
@@ -396,6 +409,8 @@ def progress(look: Look, now: int, events: tuple[str, ...]) -> Table:
     grid.add_row("", Text("  ".join(f"{stage} {count}" for stage, count in unit_counts(job).items())))
     for role, found in task_counts(job).items():
         grid.add_row(role, Text("  ".join(f"{status} {count}" for status, count in found.items())))
+    if reason := job.pause_reason(now):
+        grid.add_row("paused", Text(plain(reason), "yellow"))
     for task_id, activity in list(look.activities.items())[:ACTIVITIES_SHOWN]:
         grid.add_row("", Text(_activity_line(job.tasks[task_id], activity)))
     for state in [one for one in job.tasks.values() if one.waits_for_needs][:BLOCKED_SHOWN]:

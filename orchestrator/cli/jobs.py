@@ -31,6 +31,7 @@ from codeconvoy.orchestrator.cli.common import (
 )
 from codeconvoy.orchestrator.cli.interrupts import attend, interruptible
 from codeconvoy.orchestrator.cli.job_view import Look
+from codeconvoy.orchestrator.cli.outages import read_patiently
 from codeconvoy.orchestrator.cli.own_fleet import check_standing, running_fleet
 from codeconvoy.orchestrator.cli.pr_options import (
     AllowCiOption,
@@ -69,6 +70,7 @@ from codeconvoy.orchestrator.jobs.job_file import roles_asked
 from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, short_goal
 from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
 from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
+from codeconvoy.orchestrator.local.outages import is_disturbed
 from codeconvoy.orchestrator.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.project.terminal import is_interactive
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -513,7 +515,7 @@ async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
                 live.update(job_view.progress(look, now_ms(), tuple(lines)), refresh=True)
 
             ended = await follow(fleet, job_id, show, every_look=True)
-    gate = await read_gate(fleet.workspaces(), ended)
+    gate = await read_patiently(lambda: read_gate(fleet.workspaces(), ended))
     for name, value in job_view.summary(ended, now_ms(), os.getcwd(), gate):
         console.print(f"{name:<10}{value}", soft_wrap=True)
     return ended
@@ -541,19 +543,27 @@ async def follow(
         Unavailable: the job does not reach the projection.
     """
     projection, activities = fleet.jobs(), RedisActivities(fleet.redis, fleet.redis_prefix)
-    workspaces = fleet.workspaces()
+    workspaces, settings = fleet.workspaces(), load_settings()
     before: Look | None = None
     clock = asyncio.get_running_loop().time
     changed_at, told = clock(), False
+
+    async def read() -> Look | None:
+        if (job := await projection.job(job_id)) is None:
+            return None
+        return Look(job, await activities.read(agents_at_work(job)), await read_gate(workspaces, job))
+
     while True:
-        job = await projection.job(job_id)
-        if job is None and clock() - changed_at > UNHEARD_SECONDS:
+        look = await read_patiently(read)
+        if not told and clock() - changed_at > SETTLE_SECONDS and is_disturbed(settings):
+            changed_at = clock()  # the cause is printed already
+        if look is None and before is None and clock() - changed_at > UNHEARD_SECONDS:
             reason = f"job {job_id} has not reached it after {UNHEARD_SECONDS:.0f} s"
             raise Unavailable(
                 "projection", reason, "Is `convoy projector` running? `convoy watch` takes the job up again"
             )
-        if job is not None:
-            look = Look(job, await activities.read(agents_at_work(job)), await read_gate(workspaces, job))
+        if look is not None:
+            job = look.job
             known = (before.job.facts, before.activities, before.gate) if before is not None else None
             has_changed = (job.facts, look.activities, look.gate) != known
             if every_look or has_changed:
@@ -562,6 +572,7 @@ async def follow(
                 before, changed_at, told = look, clock(), False
             if job.ended:
                 return job
+            told = told or bool(job.pause_reason(now_ms()))
         if not told and clock() - changed_at > QUIET_SECONDS:
             told = True
             standstill = await explain_standstill(fleet, before)

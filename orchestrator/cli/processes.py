@@ -32,6 +32,7 @@ from codeconvoy.orchestrator.processes.drain import begin_drain, begin_graceful_
 from codeconvoy.orchestrator.processes.host import Host
 from codeconvoy.orchestrator.processes.status_server import StatusServer
 from codeconvoy.orchestrator.processes.stop_signals import handling_signals
+from codeconvoy.workers.running_time import run_in_running_time
 
 NO_METRICS = -1
 THREADS = 6
@@ -178,7 +179,7 @@ def run_process(
             await _serve(settings, wanted, name, port, stop, hurry)
 
     try:
-        asyncio.run(run())
+        run_in_running_time(run())
     except RedisError as error:
         raise redis_unavailable(error) from error
 

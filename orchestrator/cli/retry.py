@@ -13,6 +13,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 
 
 def retry_job(
@@ -64,6 +65,7 @@ async def _plan(fleet: Fleet, wanted: str, budget: float | None) -> tuple[JobSta
     job = latest_retry(await find_job(projection, wanted), await projection.jobs())
     if job.spec is None:
         raise BadInput("job", f"{job.job_id} was never accepted", "Submit it again")
+    await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
     if not job.ended and job.ends_as is None:
         if budget not in (None, job.spec.budget.usd):
             remedy = f"Leave out --budget, or first run: convoy cancel {job.job_id}"

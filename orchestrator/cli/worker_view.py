@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 
 from codeconvoy.orchestrator.cli.common import plain
 from codeconvoy.orchestrator.cli.job_view import Look, standstill
+from codeconvoy.orchestrator.cli.outages import read_patiently
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import presence_of, running_workers
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
@@ -17,7 +18,7 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
     may have that of another terminal.
     """
     roles = [name for name in roles_asked(spec) if name in fleet.roles]
-    running = await running_workers(fleet, roles)
+    running = await read_patiently(lambda: running_workers(fleet, roles))
     for name in roles:
         presence = running.get(name) or presence_of(fleet.roles[name])
         if presence.servers:
@@ -29,4 +30,4 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
 
 async def explain_standstill(fleet: Fleet, look: Look | None) -> str:
     """Return what keeps a job from going on."""
-    return standstill(look, await running_workers(fleet, fleet.all_roles()))
+    return standstill(look, await read_patiently(lambda: running_workers(fleet, fleet.all_roles())))

@@ -7,6 +7,7 @@ directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS says otherwise.
 import os
 import re
 import socket
+import tempfile
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
@@ -238,6 +239,7 @@ async def connect(
         roles=roles,
         credentials=credentials_of(settings, roles, environment),
         cache=settings.cache,
+        folders=written_folders(settings),
         identity=settings.identity,
         unsandboxed=settings.unsandboxed,
         own_machine=settings.own_machine,
@@ -254,6 +256,12 @@ async def connect(
     finally:
         await bus.close()
         await redis.aclose()
+
+
+def written_folders(settings: Settings) -> tuple[Path, ...]:
+    """The folders that a fleet writes to on this machine. Only a local fleet has a data directory."""
+    data = (settings.data.absolute(),) if settings.data.is_dir() else ()
+    return (*data, settings.cache.absolute(), Path(tempfile.gettempdir()))
 
 
 def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:

@@ -74,6 +74,8 @@ class Fleet:
     """In whose name git workers commit and sign."""
     gate_checks: int = 1
     """Checks that a runner starts side by side for the gate of one workspace."""
+    folders: tuple[Path, ...] = ()
+    """Where the fleet writes on this machine."""
 
     def store(self, name: str) -> RedisStore:
         """Where the fold engine of this name keeps its states."""

@@ -67,6 +67,9 @@ class WorkerParts:
     """Checks that a runner starts side by side for the gate of one workspace."""
     transcripts: RedisPrompts | None = None
     """None: the fleet keeps no conversations."""
+    folders: tuple[Path, ...] = ()
+    """Where the fleet writes on this machine."""
+    is_broker_away: Callable[[], bool] = lambda: False
 
     @classmethod
     def of(cls, fleet: Fleet, agent_id: str, waiters: ChangeWaiters | None = None) -> Self:
@@ -86,6 +89,7 @@ class WorkerParts:
             redis=fleet.redis,
             redis_prefix=fleet.redis_prefix,
             cache=fleet.cache,
+            folders=fleet.folders,
             now=fleet.now,
             transcripts=fleet.prompts() if fleet.keep.seconds else None,
             redact=fleet.redact,
@@ -131,4 +135,6 @@ class WorkerParts:
             self.redact,
             self.tracing,
             self.reader,
+            self.folders,
+            self.is_broker_away,
         )

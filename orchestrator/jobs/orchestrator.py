@@ -17,9 +17,9 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
-from codeconvoy.schemas.job.waits import due_facts, next_wait
+from codeconvoy.schemas.job.waits import next_look, timed_facts
 from codeconvoy.schemas.job.work_kinds import lane_of
-from codeconvoy.schemas.job_facts import FactPayload, JobFact, JobSubmitted, Submission
+from codeconvoy.schemas.job_facts import FactPayload, Heartbeat, JobFact, JobSubmitted, Submission
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import PRIORITY_HEADER
@@ -39,11 +39,11 @@ class Orchestrator(JobConsumer):
 
     @override
     def wait(self, state: JobState) -> int | None:
-        return next_wait(state)
+        return next_look(state)
 
     @override
     def due(self, key: str, state: JobState, now: int) -> Sequence[Outgoing]:
-        return carried(self._facts(state, due_facts(state, now), now), _own_context(state))
+        return carried(self._facts(state, timed_facts(state, now), now), _own_context(state))
 
     @override
     def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:
@@ -114,7 +114,7 @@ class Orchestrator(JobConsumer):
         """Facts for a job's own log. Their ids follow from how far that was read."""
         facts = (
             JobFact(
-                fact_id=ids.derived("fact", job.job_id, type(payload).__name__, job.facts, number),
+                fact_id=_fact_id(job, payload, number),
                 job_id=job.job_id,
                 timestamp=now,
                 source=NAME,
@@ -123,6 +123,11 @@ class Orchestrator(JobConsumer):
             for number, payload in enumerate(payloads)
         )
         return [Outgoing(self._topics.jobs, job.job_id, self._codec.encode(fact)) for fact in facts]
+
+
+def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:
+    position = job.seen_at if isinstance(payload, Heartbeat) else job.facts  # heartbeats are not counted
+    return ids.derived("fact", job.job_id, type(payload).__name__, position, number)
 
 
 def _own_context(job: JobState) -> Headers:

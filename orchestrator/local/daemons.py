@@ -7,6 +7,7 @@ its log tells the next start which process to end before it starts its own.
 
 import logging
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -25,6 +26,15 @@ READY_SECONDS = 60.0
 STOP_SECONDS = 15.0
 _POLL_SECONDS = 0.05
 _LOG_TAIL_BYTES = 2_000
+_CAUSE_BYTES, _CAUSE_CHARS = 64_000, 300
+_CAUSES = (
+    re.compile(r"^Caused by: (.+)", re.MULTILINE),
+    re.compile(r"^([\w.$]+(?:Exception|Error): .+)", re.MULTILINE),
+    re.compile(r"^(?:\[.*?\] (?:ERROR|FATAL)|\d+:\w .*? # Warning:) (.+)", re.MULTILINE),
+    re.compile(r"^\d+:\w .*? # (.+)", re.MULTILINE),
+    re.compile(r"^(\S.*)", re.MULTILINE),
+)
+"""Lines in the logs of Java and Redis that explain an end, the best first."""
 logger = logging.getLogger(__name__)
 
 
@@ -134,6 +144,20 @@ def _has_ended(process: psutil.Process) -> bool:
         return True
 
 
+def describe_exit(status: int, last_words: Callable[[], str]) -> str:
+    """Describe how a process ended, by its exit status and what it logged."""
+    if status == -signal.SIGKILL:  # it could not log why
+        return "ended with SIGKILL: somebody killed it, or the machine has run out of memory"
+    named = f"exit code {status}" if status >= 0 else signal.Signals(-status).name
+    return f"ended with {named}: {last_words()}"
+
+
+def cause_in(log: str) -> str:
+    """Return the line of a daemon's log that best explains its end, without its timestamp."""
+    found = (lines[-1] for pattern in _CAUSES if (lines := pattern.findall(log)))
+    return str(next(found, "it logged nothing")).strip().rstrip(".")[:_CAUSE_CHARS]
+
+
 class Daemon:
     """One child process whose output goes to a log file. It can be started again after it ended.
 
@@ -146,6 +170,8 @@ class Daemon:
         self.name, self.argv, self.log = name, tuple(argv), log
         self._env = dict(env) if env is not None else None
         self._process: subprocess.Popen[bytes] | None = None
+        self._logged_before = 0
+        """The size of the log before the latest start."""
 
     @property
     def pid(self) -> int | None:
@@ -163,6 +189,7 @@ class Daemon:
         self.log.parent.mkdir(parents=True, exist_ok=True)
         end_left_over(self.log)
         with self.log.open("ab") as log:
+            self._logged_before = log.tell()
             self._process = subprocess.Popen(
                 self.argv,
                 stdin=subprocess.DEVNULL,
@@ -183,6 +210,36 @@ class Daemon:
         except BaseException:
             self.kill()
             raise
+
+    def describe_end(self) -> str:
+        """How it ended, with the cause from its log; empty while it runs."""
+        if self._process is None or (status := self._process.poll()) is None:
+            return ""
+        return "it " + describe_exit(status, lambda: f"{cause_in(self._read_log())} (see {self.log})")
+
+    def restart(self, is_ready: Callable[[], bool], seconds: float = READY_SECONDS) -> None:
+        """Kill it if it runs, and start it again.
+
+        Raises:
+            Unavailable: as for `start`, with the cause from its log as the reason.
+        """
+        self.kill()
+        try:
+            self.start(is_ready, seconds)
+        except Unavailable as failed:
+            if failed.__cause__ is not None:  # the fault is not the daemon's
+                raise
+            reason = f"{failed.reason}: {cause_in(self._read_log())} (see {self.log})"
+            raise Unavailable(self.name, reason, failed.remedy) from failed
+
+    def _read_log(self) -> str:
+        """The end of what it has logged since its latest start."""
+        try:
+            with self.log.open("rb") as log:
+                log.seek(max(self._logged_before, self.log.stat().st_size - _CAUSE_BYTES))
+                return log.read().decode(errors="replace")
+        except OSError as error:
+            return f"its log can't be read: {error.strerror}"
 
     def stop(self, seconds: float = STOP_SECONDS) -> bool:
         """SIGTERM, then SIGKILL when it has not ended within `seconds`. Whether it has ended in time."""
@@ -216,8 +273,13 @@ class Daemon:
         path = note_beside(self.log)
         if note is not None and note != _read_note(path):
             partial = path.with_name(f".{path.name}.{os.getpid()}")
-            partial.write_bytes(msgspec.json.encode(note) + b"\n")
-            partial.replace(path)
+            try:
+                partial.write_bytes(msgspec.json.encode(note) + b"\n")
+                partial.replace(path)
+            except OSError as error:  # without a note, nobody could end it if its parent were killed
+                partial.unlink(missing_ok=True)
+                reason = f"{path.parent} can't be written: {error.strerror}"
+                raise Unavailable(self.name, reason, "Make room there, or give another --data") from error
         return note is not None
 
     def _forget(self) -> None:

@@ -24,6 +24,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.connection import find_connection
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.local.outages import OutageNotes
 from codeconvoy.schemas.errors import BadInput, Unavailable
 
 START_SECONDS = 600.0
@@ -128,9 +129,11 @@ class _Wait:
 
     def __init__(self, data: Path, say: Say) -> None:
         self._logs, self._say, self._pauses = data / "logs", say, 0
+        self._outages = OutageNotes(data, (data,), say)
 
     def pause(self) -> None:
         time.sleep(_POLL_SECONDS)
+        self._outages.update()
         self._pauses += 1
         if self._pauses * _POLL_SECONDS > START_SECONDS:
             raise Unavailable("fleet", f"it is not ready after {START_SECONDS:.0f} s", f"See {self._logs}")

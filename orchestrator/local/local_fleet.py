@@ -20,15 +20,18 @@ from codeconvoy.orchestrator.fleet.connection import (
     connection_file,
     find_redactor,
     kafka_settings,
+    written_folders,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import DATA_NAME, Settings
+from codeconvoy.orchestrator.local.outages import KAFKA, REDIS
 from codeconvoy.orchestrator.local.service_choice import Force, ServicePaths, choose_broker, choose_redis
+from codeconvoy.orchestrator.local.service_keeper import keeping
 from codeconvoy.orchestrator.local.services import LocalRedis, end_services_left_over
 from codeconvoy.orchestrator.local.supervisor import Service
 from codeconvoy.orchestrator.processes.access import standing_topics
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.bus.protocol import TopicPartition
@@ -147,12 +150,12 @@ def service_paths(settings: Settings) -> ServicePaths:
 
 
 def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack) -> Connection:
-    """Broker and Redis; both are stopped, Redis first, when the stack unwinds.
+    """Start broker and Redis, and keep them running. Both are stopped, Redis first, when the stack unwinds.
 
     Args:
         settings: where they are, or where to start them.
         force: which broker; empty: the best that is there.
-        say: is told which were chosen, and what that means.
+        say: is told which were chosen and what that means, and of their outages.
         stack: holds what has to be undone.
 
     Raises:
@@ -177,6 +180,8 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
         partitions=EMBEDDED_PARTITIONS if chosen.embedded else settings.partitions,
         embedded=chosen.embedded,
     )
+    services = {KAFKA: chosen.service, REDIS: redis.service}
+    stack.enter_context(keeping(services, settings.data, written_folders(settings), say))
     stack.enter_context(connection_file(settings.data, connection))
     return connection
 
@@ -200,10 +205,13 @@ async def create_topics(fleet: Fleet) -> None:
 
 async def is_projected(fleet: Fleet) -> bool:
     """Whether the logs have been folded into Redis. Until then, lists of jobs would be incomplete."""
-    for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS, DETECTOR)):
-        for partition in range(fleet.topics.partitions):
-            if (await store.load(partition, (LIVE,))).fields[0] is None:
-                return False
+    try:
+        for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS, DETECTOR)):
+            for partition in range(fleet.topics.partitions):
+                if (await store.load(partition, (LIVE,))).fields[0] is None:
+                    return False
+    except Unavailable:  # a Redis that comes back is empty
+        return False
     return True
 
 

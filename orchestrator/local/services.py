@@ -12,7 +12,7 @@ import socket
 import subprocess
 import sys
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
@@ -22,7 +22,13 @@ import redis
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from codeconvoy.orchestrator.local.daemons import READY_SECONDS, Daemon, end_left_over, free_ports
+from codeconvoy.orchestrator.local.daemons import (
+    READY_SECONDS,
+    Daemon,
+    describe_exit,
+    end_left_over,
+    free_ports,
+)
 from codeconvoy.orchestrator.local.programs import JAVA_AT_LEAST, JAVA_SECONDS, Java, find_java, output_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.prompt_store import is_prompt_key
@@ -203,8 +209,20 @@ class LocalKafka:
         self._options.write_text(self._archive_option())
         if not (self.data / "logs" / "meta.properties").exists():
             self._format()
+        self._daemon.start(self.answers, seconds)
+
+    def answers(self, seconds: float = 1.0) -> bool:
+        """Whether it lists its topics in time."""
         client = {**self._client, "bootstrap.servers": self.bootstrap}
-        self._daemon.start(lambda: _listens(self.port) and kafka_answers(client), seconds)
+        return _listens(self.port) and kafka_answers(client, seconds)
+
+    def describe_end(self) -> str:
+        """How it ended, with the cause from its log; empty while it runs."""
+        return self._daemon.describe_end()
+
+    def restart(self, is_given_up: Callable[[], bool]) -> None:
+        """Start the same broker again. Its configuration is not written anew: a full disk would cut it."""
+        self._daemon.restart(lambda: is_given_up() or self.answers(), JAVA_SECONDS)
 
     def stop(self) -> None:
         """Shut down in order."""
@@ -289,6 +307,20 @@ class EmbeddedKafka:
             self.stop()
             raise Unavailable("Embedded Kafka", "it ended before it had an address", "See its output above")
 
+    def answers(self, seconds: float) -> bool:
+        """Always true: ending a mock that hangs would mend nothing."""
+        return True
+
+    def describe_end(self) -> str:
+        """How it ended; empty while it runs."""
+        status = self._process.poll() if self._process is not None else None
+        return "" if status is None else "it " + describe_exit(status, lambda: "see the fleet's output")
+
+    def restart(self, is_given_up: Callable[[], bool]) -> None:
+        """Raise Unavailable."""
+        reason = "it is a mock, whose jobs are gone with it; stop the fleet and its commands"
+        raise Unavailable("Embedded Kafka", reason, "Install Java to get a real one")
+
     def stop(self) -> None:
         """End it; what it held is gone."""
         if self._process is not None:
@@ -319,7 +351,7 @@ class LocalRedis:
         self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         saved = self.data / "dump.rdb"
         try:
-            self._daemon.start(lambda: redis_answers(self.url), seconds)
+            self._daemon.start(self.answers, seconds)
         except Unavailable:
             if not saved.exists():
                 raise
@@ -327,6 +359,18 @@ class LocalRedis:
             aside = saved.replace(saved.with_suffix(".unreadable"))
             logger.warning("Redis did not start with the saved prompts; they are now in %s", aside)
             self.start(seconds)
+
+    def answers(self, seconds: float = 1.0) -> bool:
+        """Whether it answers a PING in time."""
+        return redis_answers(self.url, seconds)
+
+    def describe_end(self) -> str:
+        """How it ended, with the cause from its log; empty while it runs."""
+        return self._daemon.describe_end()
+
+    def restart(self, is_given_up: Callable[[], bool]) -> None:
+        """Start it again, at the same address. The fleet rebuilds its contents."""
+        self._daemon.restart(lambda: is_given_up() or self.answers())
 
     def save_prompts(self) -> None:
         """Save prompts, replies and the sizes of conversations, which no log holds, and drop the rest.

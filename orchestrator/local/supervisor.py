@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
-from codeconvoy.orchestrator.local.daemons import free_ports
+from codeconvoy.orchestrator.local.daemons import describe_exit, free_ports
 from codeconvoy.orchestrator.processes.probe import Probe, probe
 from codeconvoy.workers.backoff import pause_after, sleep_unless
 
@@ -161,12 +161,9 @@ class Supervisor:
             held = time.monotonic() - began >= self._patience.holds
             child.ends_in_a_row = 1 if held else child.ends_in_a_row + 1
             if status == -signal.SIGABRT and child.hangs_since is not None:
-                why = "it hung; its log has the stacks"
-            elif status == -signal.SIGKILL:  # it could not log why
-                why = "somebody killed it, or the machine has run out of memory"
+                child.said = describe_exit(status, lambda: "it hung; its log has the stacks")
             else:
-                why = _last_line(child.service.log)
-            child.said = f"ended with {_named(status)}: {why}"
+                child.said = describe_exit(status, lambda: _last_line(child.service.log))
             self._become(
                 child,
                 State.CRASH_LOOP if child.ends_in_a_row >= self._patience.loop else State.WAITING,
@@ -275,10 +272,6 @@ class Supervisor:
         if child.pid is not None:
             with suppress(ProcessLookupError):
                 os.killpg(child.pid, number)
-
-
-def _named(status: int) -> str:
-    return f"exit code {status}" if status >= 0 else signal.Signals(-status).name
 
 
 def _last_line(log: Path) -> str:

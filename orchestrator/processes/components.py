@@ -9,7 +9,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
@@ -176,6 +176,7 @@ class ComponentMaker:
 
         def handler() -> Handler:
             parts = WorkerParts.of(fleet, agent_id, self._waiters)
+            parts = replace(parts, is_broker_away=lambda: health.is_broker_away)
             if declared is None:
                 return service_handler(parts, role)
             return agent_handler(parts, declared, fleet.credentials, chain, pause)

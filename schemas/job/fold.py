@@ -26,6 +26,7 @@ from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice, on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import limit_agents
+from codeconvoy.schemas.job.pauses import note_running, on_fleet_paused, on_work_paused
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight, on_submitted
 from codeconvoy.schemas.job.preflight import is_preflight
 from codeconvoy.schemas.job.prepare_runs import on_preparing
@@ -46,6 +47,8 @@ from codeconvoy.schemas.job_facts import (
     CommandSubmitted,
     DeadlinePassed,
     FactPayload,
+    FleetPaused,
+    Heartbeat,
     JobFact,
     JobFinished,
     JobRestored,
@@ -57,6 +60,7 @@ from codeconvoy.schemas.job_facts import (
     TaskDelayed,
     TaskDispatched,
     TaskRestored,
+    WorkPaused,
 )
 from codeconvoy.schemas.results import (
     Asked,
@@ -79,6 +83,10 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     if isinstance(payload, CommandSubmitted) and (job.spec is None or job.ended):
         on_command(step, payload)  # it is answered, but must not create or change a job
         return job, tuple(step.commands)
+    if isinstance(payload, Heartbeat):  # it is not counted: readers would take it for progress
+        if job.spec is not None and not job.ended:
+            note_running(step, payload.at)
+        return step.job, ()
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)
     if isinstance(payload, CallBegun | CallEnded):
@@ -111,6 +119,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
 def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
     match payload:
         case TaskDispatched():
+            note_running(step, timestamp)
             on_dispatched(step, payload)
         case MergeBegun():
             on_merge_begun(step, payload, timestamp)
@@ -119,7 +128,12 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
         case RoundAnswered():
             _on_answered(step, payload)
         case DeadlinePassed():
+            note_running(step, timestamp)
             on_deadline(step, payload, timestamp)
+        case FleetPaused():
+            on_fleet_paused(step, payload)
+        case WorkPaused():
+            on_work_paused(step, payload, timestamp)
         case CommandSubmitted():
             on_command(step, payload)
         case TaskDelayed(is_preparing=True):

@@ -337,6 +337,14 @@ class PrepareRun(_State, frozen=True, kw_only=True):
     """Why no stored result could be used."""
 
 
+class WorkPause(_State, frozen=True, kw_only=True):
+    """The latest pause that a worker has reported, for people."""
+
+    reason: str = ""
+    until: int = 0
+    """When it ends unless it is reported again, in milliseconds since the epoch."""
+
+
 class JobState(_State, frozen=True, kw_only=True):
     """A job, as its log has it. Mappings are never changed in place."""
 
@@ -413,6 +421,17 @@ class JobState(_State, frozen=True, kw_only=True):
     """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
     prepare_runs: tuple[PrepareRun, ...] = ()
     """The latest runs of `prepare`. No rule of the fold looks at them."""
+    seen_at: int = 0
+    """When the orchestrator last wrote about the job's deadlines, by its clock."""
+    paused_until: int = 0
+    """The end of the latest pause by which the deadlines were moved, by the same clock."""
+    paused_ms: int = 0
+    """By how much pauses have moved the deadlines."""
+    pause: WorkPause = WorkPause()
+
+    def pause_reason(self, now: int) -> str:
+        """Why a worker waits at this time; empty if none does."""
+        return self.pause.reason if now < self.pause.until and not self.ended else ""
 
     @property
     def ended(self) -> bool:

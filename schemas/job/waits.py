@@ -8,8 +8,17 @@ written again.
 from collections.abc import Iterator
 from itertools import islice
 
+from codeconvoy.schemas.job.pauses import find_pause, next_beat, on_fleet_paused
 from codeconvoy.schemas.job.state import NEVER, JobState, TaskState, TaskStatus, is_current
-from codeconvoy.schemas.job_facts import DeadlinePassed, DispatchedRound, JobStatus, TaskDispatched
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import (
+    DeadlinePassed,
+    DispatchedRound,
+    FactPayload,
+    Heartbeat,
+    JobStatus,
+    TaskDispatched,
+)
 from codeconvoy.schemas.job_spec import JobSpec
 
 GRACE_SECONDS = 30
@@ -28,6 +37,22 @@ def next_wait(job: JobState) -> int | None:
     first = job.deadlines.first[0] if job.deadlines.first is not None else NEVER
     earliest = min(first, job.own_deadline)
     return earliest if earliest != NEVER else None
+
+
+def next_look(job: JobState) -> int | None:
+    """When `timed_facts` is to be called next: as `next_wait`, or earlier for a heartbeat."""
+    wait = next_wait(job)
+    return None if wait is None else min(wait, next_beat(job))
+
+
+def timed_facts(job: JobState, now: int) -> list[FactPayload]:
+    """All facts that time brings about: a pause that has ended, then `due_facts`; or else a heartbeat."""
+    if (wait := next_wait(job)) is None:
+        return []
+    if (pause := find_pause(job, wait, now)) is not None:
+        on_fleet_paused(step := Step(job), pause)
+        return [pause, *due_facts(step.finish()[0], now)]
+    return [*due_facts(job, now)] or [Heartbeat(at=now)]
 
 
 def due_facts(job: JobState, now: int) -> Iterator[TaskDispatched | DeadlinePassed]:

@@ -88,6 +88,11 @@ class Consumer(Protocol):
     disconnects: int
     """How often a broker was lost. One that was killed may have lost what it had acknowledged."""
 
+    @property
+    def is_broker_away(self) -> bool:
+        """Whether no broker answered when one was last asked."""
+        return False
+
     async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
         """The next records, at most so many, waiting at most `timeout` seconds for the first.
         Rebalances happen in here.

@@ -28,6 +28,7 @@ class Health:
     turned_at: float = field(init=False)
     progressed_at: float = field(init=False)
     behind: bool = False
+    is_broker_away: bool = False
     stopped: dict[TopicPartition, str] = field(default_factory=dict)
     failure: str = ""
     """Why the engine does not run, until it is started again."""

@@ -154,6 +154,7 @@ class PoolEngine:
             self._starter.check()
             records = await consumer.poll(self._limits.batch, self._patience(clock()))
             self._heard(clock())
+            self._context.health.is_broker_away = consumer.is_broker_away
             self._take_in(records)
             self._lanes.unblock(clock())
             self._start()

@@ -250,6 +250,8 @@ class CallFailed(AgentError):
         """Features of the API that the server does not take: another request should do without them."""
         self.at_once = at_once
         """The requests that the server takes at a time, if it refused one more; 0: it named no number."""
+        self.usage_limit: float | None = None
+        """Seconds until the account may call again, if it has reached a usage limit."""
         self.billed: Tokens | None = None
         """What the request has used, if the server ended its reply with an error."""
         self.is_billed_estimated = False

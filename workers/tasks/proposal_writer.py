@@ -8,7 +8,7 @@ from typing import TypeVar
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.errors import TooLarge
-from codeconvoy.schemas.job_facts import JobFact, TaskDelayed
+from codeconvoy.schemas.job_facts import FactPayload, JobFact, TaskDelayed, WorkPaused
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
@@ -108,12 +108,16 @@ class ProposalWriter:
             reason=reason,
             is_preparing=is_preparing,
         )
+        fact_id = ids.derived("delay", task.task_id, task.round, merge, ids.sha256(reason.encode()))
+        await self._report(task, fact_id, delayed)
+
+    async def report_pause(self, task: Task, pause: WorkPaused) -> None:
+        """Write to the log of a task's job that its deadlines are to wait."""
+        await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
+
+    async def _report(self, task: Task, fact_id: str, payload: FactPayload) -> None:
         fact = JobFact(
-            fact_id=ids.derived("delay", task.task_id, task.round, merge, ids.sha256(reason.encode())),
-            job_id=task.job_id,
-            timestamp=self.now(),
-            source=self.source,
-            payload=delayed,
+            fact_id=fact_id, job_id=task.job_id, timestamp=self.now(), source=self.source, payload=payload
         )
         await self._write(Outgoing(self.jobs, task.job_id, self.encode(fact)))
 

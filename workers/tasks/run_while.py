@@ -23,29 +23,41 @@ async def run_while(
     work: Coroutine[Any, Any, T],
     seconds: float,
     hint: asyncio.Event | None = None,
+    is_broker_away: Callable[[], bool] = lambda: False,
 ) -> T | None:
     """Run the work; None if it is no longer wanted. It has ended when this returns.
 
     Args:
         is_wanted: looked at now and then.
         work: what is to be done.
-        seconds: how long it may take.
+        seconds: how long it may take. Time in which Redis or the broker is unavailable does not count.
         hint: set by others if it is time for a look.
+        is_broker_away: asked at each look.
 
     Raises:
         AgentError: it was not done in time.
+        Unavailable: it ran into a time limit of its own, of which an outage had taken a part.
     """
     hint, clock = hint or asyncio.Event(), asyncio.get_running_loop().time
     deadline, running = clock() + seconds, asyncio.ensure_future(work)
+    outage = 0.0
     running.add_done_callback(lambda _: hint.set())
     try:
-        while (left := deadline - clock()) > 0:
+        while (left := deadline + outage - (began := clock())) > 0:
             await sleep_unless(hint, min(left, LOOK_SECONDS))
             hint.clear()
             if running.done():
+                if outage and clock() >= deadline and _has_failed(running):
+                    raise Unavailable("fleet", "an outage has used up the task's time", "It is retried")
                 return running.result()
-            if not await _look(is_wanted):
-                return None
+            try:
+                if not await is_wanted():
+                    return None
+                is_outage = is_broker_away()
+            except Unavailable:  # work that may have cost a model call is not thrown away for that
+                is_outage = True
+            if is_outage:
+                outage += clock() - began
         raise AgentError(f"not done within {seconds:.0f} s", retryable=True)
     finally:
         if not running.done():
@@ -53,12 +65,8 @@ async def run_while(
             await asyncio.wait({running})
 
 
-async def _look(is_wanted: Callable[[], Awaitable[bool]]) -> bool:
-    """True also if nobody can tell now: work that may have cost a model call is not thrown away for that."""
-    try:
-        return await is_wanted()
-    except Unavailable:
-        return True
+def _has_failed(work: "asyncio.Future[Any]") -> bool:
+    return not work.cancelled() and isinstance(work.exception(), AgentError)
 
 
 async def retry_while_unavailable(

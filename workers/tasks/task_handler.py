@@ -14,8 +14,10 @@ import asyncio
 import errno
 import logging
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Protocol
 
 from typing_extensions import override
@@ -27,6 +29,7 @@ from codeconvoy.schemas.errors import (
     BadInput,
     Exhausted,
     OverBudget,
+    Paused,
     Refused,
     TooLarge,
     Unavailable,
@@ -52,6 +55,7 @@ from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.engine.handler import AWAY, Handler
 from codeconvoy.workers.projection.protocol import Records, Workspaces
 from codeconvoy.workers.redact import BY_SHAPE, Redact
+from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, redact_payload
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_to_end, run_while
@@ -110,8 +114,12 @@ class TaskHandler(Handler):
         redact: Redact = BY_SHAPE,
         tracing: Tracing = OFF,
         reader: Reader | None = None,
+        folders: Sequence[Path] = (),
+        is_broker_away: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`reader` is closed with the handler: what it was given reads the logs by it."""
+        """`reader` is closed with the handler: what it was given reads the logs by it. No agent starts while
+        the disk of one of the `folders` is full."""
+        self._pauses, self._is_broker_away = Pauses(writer, folders), is_broker_away
         self._executor, self._codec = executor, codec
         self._workspaces, self._records, self._writer = workspaces, records, writer
         self._redact, self._tracing, self._reader = redact, tracing, reader
@@ -146,6 +154,10 @@ class TaskHandler(Handler):
                 await self._execute_shared(task)
                 return ()
             return await self._handle(record, task)
+        except Paused as pause:
+            with suppress(*AWAY):  # the next try reports it
+                await self._pauses.report(task, pause, self._redact(str(pause))[:MAX_CHARS])
+            raise
         except AWAY as away:
             await self._report_delay(task, self._redact(str(away)))
             raise
@@ -155,6 +167,7 @@ class TaskHandler(Handler):
             return ()
         made = await self._stored(task)
         if made is None and not task.is_last_call:
+            self._pauses.check_start(task)
             await self._see_earlier(record.key)
             made = await self._execute(task) if await self._wait_for_room(task) else None
         if made is None:
@@ -264,6 +277,7 @@ class TaskHandler(Handler):
                 lambda: is_awaited(self._workspaces, task),
                 self._executor.execute(task),
                 task.deadline_seconds,
+                is_broker_away=self._is_broker_away,
             )
         except AgentError as error:
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:
@@ -277,6 +291,7 @@ class TaskHandler(Handler):
                 raise
             payload = failure(task, str(unavailable), is_retryable=True)
         except OSError as error:
+            self._pauses.check_failure(task, str(error))
             if error.errno not in _EXHAUSTED:
                 raise
             raise Exhausted(error.strerror or type(error).__name__) from error
@@ -284,6 +299,7 @@ class TaskHandler(Handler):
             return None
         payload = await self._within_limits(task, payload)
         if isinstance(payload, Void | Unmerged):
+            self._pauses.check_failure(task, payload.reason)
             self._tracing.fail(type(payload).__name__)
         record = self._record(task, payload)
         try:

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import AgentError, OverBudget
+from codeconvoy.schemas.errors import AgentError, OverBudget, Paused
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.workers.agents.contract import Agent, Answer, Context
@@ -118,7 +118,8 @@ def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
     answered = any(isinstance(e, AgentError) and not isinstance(e, CallFailed) for _, e in failed)
     usage = spent(failed)
     if waiting and not answered and usage is None:
-        return waiting[0]
+        # A usage limit pauses the job only if no other provider can be back sooner.
+        return min(waiting, key=lambda error: error.seconds if isinstance(error, Paused) else 0.0)
     reasons = "; ".join(f"{choice.name}: {error.reason[: MAX_REASON_CHARS // 2]}" for choice, error in failed)
     may_pass = bool(waiting) or any(isinstance(e, AgentError) and e.retryable for _, e in failed)
     last = AgentError(f"none of the role's providers could do it: {reasons}", retryable=may_pass)

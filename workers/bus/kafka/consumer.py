@@ -132,6 +132,11 @@ class KafkaConsumer(Consumer):
             list(topics), on_assign=self._on_assign, on_revoke=self._on_revoke, on_lost=self._on_lost
         )
 
+    @property
+    @override
+    def is_broker_away(self) -> bool:
+        return self._check.is_away
+
     @override
     async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
         """What a cancelled poll had read, the next one returns."""

@@ -19,6 +19,7 @@ import httpx2
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.provider import FINAL, CallFailed, Failure
 from codeconvoy.workers.llm.providers.dialect import explained
+from codeconvoy.workers.llm.providers.usage_limits import LONGEST_USAGE_LIMIT, usage_limit_seconds
 
 DRAIN_SECONDS = 0.1
 MAX_CAUSES = 10
@@ -148,7 +149,24 @@ def status_failure(
         at_once=at_once or 0,
     )
     failed.retryable &= headers.get("x-should-retry") != "false"
-    return failed
+    return _with_usage_limit(failed, headers, message.replace(key, "[key]") if key else message)
+
+
+def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: str) -> CallFailed:
+    """Return the failure, or that of the usage limit for which it stands."""
+    if failed.failure not in (Failure.RATE_LIMITED, Failure.QUOTA):
+        return failed
+    seconds = usage_limit_seconds(headers, failed.body, failed.retry_after, time.time())
+    if seconds is None:
+        return failed
+    is_awaited, cause = seconds <= LONGEST_USAGE_LIMIT, message[:MAX_CAUSE_CHARS]
+    if not is_awaited:
+        cause = f"the account has no credit or quota left for {seconds / 86_400:.0f} days: {cause}"
+    limit = CallFailed(
+        Failure.QUOTA, f"{failed.server}: {cause}", status=failed.status, code=failed.code, body=failed.body
+    )
+    limit.usage_limit = seconds if is_awaited else None
+    return limit
 
 
 def _is_quota(body: object) -> bool:
@@ -196,7 +214,8 @@ def said_failure(provider: str, body: object, key: str) -> CallFailed:
     if _is_quota(body):
         failure = Failure.QUOTA
     reason = _reason(provider, failure, code or "no code", message, key)
-    return CallFailed(failure, reason, retry_after=_pause_in(message), body=body)
+    failed = CallFailed(failure, reason, retry_after=_pause_in(message), body=body)
+    return _with_usage_limit(failed, {}, message.replace(key, "[key]") if key else message)
 
 
 async def drain(response: httpx2.Response) -> None:

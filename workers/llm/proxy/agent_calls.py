@@ -13,10 +13,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from codeconvoy.schemas.budget import has_cap
-from codeconvoy.schemas.errors import AgentError, BadInput, BusError, OverBudget, Unavailable
+from codeconvoy.schemas.errors import AgentError, BadInput, BusError, OverBudget, Paused, Unavailable
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.provider import Call, Forwarded, Origin, Reply, server_of
 from codeconvoy.workers.llm.providers.context_window import context_window
+from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
 from codeconvoy.workers.llm.proxy.conversation import (
     Conversation,
     CountedRequest,
@@ -87,8 +89,8 @@ class AgentCalls:
         agent may end before its last call is settled."""
         self.has_new_reply = False
         """Whether a reply came from the server: all earlier ones were recorded before a crash."""
-        self.failure: AgentError | None = None
-        """Why no further call will be made: the job's budget is used up, the account, or the key is wrong."""
+        self.failure: AgentError | Paused | None = None
+        """Why no further call will be made: the budget or the account is used up, or the key is wrong."""
         self.failed = asyncio.Event()
         """Set with `failure`."""
 
@@ -109,6 +111,12 @@ class AgentCalls:
         if self.spent is None:
             return True
         return bool(self._held_at) and time.monotonic() - self._held_at[-1] >= FLUSH_SECONDS
+
+    async def note_own_failure(self, failure: str) -> None:
+        """Set `failure` if an agent that calls its vendor directly has reported a usage limit."""
+        if (seconds := reported_limit_seconds(failure, time.time())) is not None:
+            models, cause = self._models, self._models.redact(failure)[:MAX_CAUSE_CHARS]
+            self.failure = await models.usage_limits.note(models.role, seconds, cause)
 
     async def answer(self, http: "web.Request") -> "web.StreamResponse":
         """Answer one HTTP request.
@@ -153,7 +161,7 @@ class AgentCalls:
         except (AgentError, Unavailable) as error:
             if on_web and isinstance(error, OverBudget):  # the rest may pay for many ordinary calls
                 return receiver.refuse(invalid(api, f"{on_web} may cost more than is left of the budget"))
-            if isinstance(error, AgentError) and is_final(error):
+            if isinstance(error, Paused) or (isinstance(error, AgentError) and is_final(error)):
                 self.failure = self.failure or error
                 self.failed.set()
             elif self._report is not None and self.waiting and not receiver.has_begun:

@@ -80,6 +80,10 @@ class ModelProxy:
             await runner.cleanup()
             os.unlink(path)
 
+    async def check_usage_limits(self) -> None:
+        """Raise `UsageLimitReached` while an agent would find its model at a usage limit."""
+        await self._models.check_usage_limits()
+
     async def close(self) -> None:
         """Close the connections to the server."""
         await self._models.close()

@@ -30,6 +30,7 @@ class Models:
         self._chain, self.has_internet = chain, has_internet
         self.counts = chain.cells(COUNTS, CountedRequest, KEEP_COUNTS_SECONDS)
         """The last request of each conversation, for the worker that continues it."""
+        self.usage_limits = chain.usage_limits()
         idle = float(options.get("idle_seconds", IDLE_SECONDS))
         self._forwarding = ForwardingProvider(role.provider, server_of(role), access, idle, chain.redact)
         self._providers: dict[str, Provider] = {}
@@ -52,6 +53,11 @@ class Models:
             # An agent tries again itself, so a budget need not hold more than one request.
             self._providers[model] = self._chain.around(self._role_for(model), self._forwarding, attempts=1)
         return self._providers[model]
+
+    async def check_usage_limits(self) -> None:
+        """Raise `UsageLimitReached` while a model that the role's agents use can't be called."""
+        for model in dict.fromkeys((self.role.model, *self._providers)):
+            await self.usage_limits.check(replace(self.role, model=model))
 
     def _role_for(self, model: str) -> Role:
         """Return the role with the model of a request.

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 
-from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.errors import AgentError, Paused, Unavailable
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.redact import Redact
 
@@ -42,7 +42,8 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
         error: why there is none.
         redact: strikes out secrets.
     """
-    if isinstance(error, AgentError) and is_final(error):
+    # An agent that must pause ends, too: its task continues the conversation later.
+    if isinstance(error, Paused) or (isinstance(error, AgentError) and is_final(error)):
         # Codex asks again after 402, and Claude Code after 400.
         status, kind = (402, "billing_error") if api == "anthropic" else (400, "insufficient_quota")
         return _refusal(api, status, kind, redact(error.reason))

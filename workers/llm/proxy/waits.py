@@ -3,7 +3,7 @@
 import time
 from collections.abc import Awaitable, Callable
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import Paused, Unavailable
 from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
 from codeconvoy.workers.llm.safeguards.rate_limit import LineTooLong
@@ -41,7 +41,7 @@ class Waits:
         """Make a call, again and again until one succeeds or the agent has got a part of the reply."""
 
         def should_retry(error: CallFailed | Unavailable) -> bool:
-            if receiver.is_gone() and isinstance(error, Unavailable):
+            if isinstance(error, Paused) or (receiver.is_gone() and isinstance(error, Unavailable)):
                 return False
             # A long line is only the effect of a rate limit: the server's own words explain more.
             if not (isinstance(error, LineTooLong) and type(self._last) is ModelUnavailable):

@@ -2,11 +2,12 @@
 
     a copy of the call is kept
       recorded replies and single flight
-        the job's budget: the worst case is held, and settled afterwards
-          retries within one deadline, and in each attempt:
-            circuit breaker → place in line → place among the requests that the model answers at a time →
-              the request, and again without what the server refuses of it; metered, counted, its reply
-              without our secrets
+        the account's usage limit
+          the job's budget: the worst case is held, and settled afterwards
+            retries within one deadline, and in each attempt:
+              circuit breaker → place in line → place among the requests that the model answers at a time →
+                the request, and again without what the server refuses of it; metered, counted, its reply
+                without our secrets
 
 All of these are the fleet's, in Redis. While that is away each process has a breaker, a line and places of
 its own, and calls that a budget pays for wait.
@@ -33,6 +34,8 @@ from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.prompt_store import PromptStore
 from codeconvoy.workers.llm.provider import FINAL, Call, CallFailed, Failure, Provider, Reply, Stop, server_of
 from codeconvoy.workers.llm.providers.dialect import Dialect
+from codeconvoy.workers.llm.providers.usage_limits import LONGEST_USAGE_LIMIT
+from codeconvoy.workers.llm.safeguards import usage_limit
 from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
 from codeconvoy.workers.llm.safeguards.breaker import (
     FAILURES,
@@ -190,12 +193,18 @@ class Chain:
         watched = WatchedProvider(breaking, self.tracing)
         retrying = RetryingProvider(watched, attempts)
         paid = BudgetedProvider(retrying, role, price, self._budgets(), attempts)
+        allowed = usage_limit.UsageLimitedProvider(paid, role, self.usage_limits())
         recorded = RecordedProvider(
-            paid, server, self._replies(role), self.metrics, self.tracing, self.redact
+            allowed, server, self._replies(role), self.metrics, self.tracing, self.redact
         )
         if self.prompts is None:
             return recorded
         return StoringProvider(recorded, server, self.prompts, self.metrics, self.redact, self.now)
+
+    def usage_limits(self) -> usage_limit.UsageLimits:
+        """Return the fleet's usage limits."""
+        cells = self.cells(usage_limit.CELLS, usage_limit.UsageLimit, int(LONGEST_USAGE_LIMIT))
+        return usage_limit.UsageLimits(cells, self.now)
 
     def count(self, problem: StrEnum) -> None:
         """Count a flaw of an answer."""

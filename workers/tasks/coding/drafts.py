@@ -80,7 +80,7 @@ async def storing_draft(
         raise
     finally:
         # The result itself must be back before the deadline: its handler stores it however long that takes.
-        seconds = CANCELLED_SECONDS if was_cancelled else (ends - clock()) / 2
+        seconds = CANCELLED_SECONDS if was_cancelled else max((ends - clock()) / 2, CANCELLED_SECONDS)
         await run_to_end(_store_within(store, task_id, seconds), CANCELLED_SECONDS)
 
 

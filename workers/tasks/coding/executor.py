@@ -47,6 +47,7 @@ class CodingAgentTasks(Executor):
             raise AgentError(f"a coding agent can't do {type(task.work).__name__}")
         if reason := dict(self._unpaid).get(task.job_id):
             raise CallFailed(Failure.QUOTA, reason)
+        await self._tools.proxy.check_usage_limits()
         try:
             await self._tools.activities.write(task.task_id, Activity())
             async with CommandOutputs(self._tools.writer, self._tools.redact).recording(task) as log:

@@ -1,6 +1,7 @@
 """Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -178,7 +179,7 @@ class AgentRuns:
         program = self.tools.program
         limits = replace(
             FOR_CHECKOUTS,
-            wall_seconds=self.task.deadline_seconds,
+            wall_seconds=math.inf,  # the task's handler keeps its time, which outages extend
             cpu_seconds=self.task.deadline_seconds,
             memory_bytes=program.memory_bytes,
             disk_bytes=program.memory_bytes,

@@ -1,0 +1,114 @@
+"""Passes the outages of a local fleet on to the commands that wait for it.
+
+Its broker and Redis can't carry that news, so a file in its directory does. A full disk might not take the
+file: each command looks at the disks itself.
+"""
+
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, read_connection, written_folders
+from codeconvoy.orchestrator.fleet.file_locks import is_locked
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.workers.disk_space import find_full_disk
+
+OUTAGES_FILE = "outages.json"
+"""Holds the cause of the outage of each supervised service; an empty one while the service runs."""
+KAFKA, REDIS = "Kafka", "Redis"
+LOOK_SECONDS = 0.5
+_DISK = "disk"
+_FILE_BYTES = 4_096
+"""The file keeps its size, so that most file systems can overwrite it when they are full."""
+_MAX_CAUSE_BYTES = 1_000
+
+
+@contextmanager
+def recording_outages(data: Path, services: Sequence[str]) -> Iterator[Callable[[str, str], None]]:
+    """Keep the file while the fleet is up. Yields a function that takes a service and its outage's cause."""
+    path, causes, lock = data / OUTAGES_FILE, dict.fromkeys(services, ""), threading.Lock()
+
+    def write(mode: str) -> None:
+        with suppress(OSError), path.open(mode) as file:  # commands then report the full disk
+            file.write(msgspec.json.encode(causes).ljust(_FILE_BYTES))
+
+    def record(service: str, cause: str) -> None:
+        with lock:
+            causes[service] = cause.encode(errors="replace")[:_MAX_CAUSE_BYTES].decode(errors="ignore")
+            write("r+b")
+
+    write("wb")
+    try:
+        yield record
+    finally:
+        path.unlink(missing_ok=True)
+
+
+def read_outages(data: Path) -> Mapping[str, str]:
+    """Return what the file holds; nothing if no fleet is up in this directory."""
+    with suppress(OSError):
+        for _ in range(3):  # it may be read in the middle of a write
+            with suppress(msgspec.DecodeError):
+                found = msgspec.json.decode((data / OUTAGES_FILE).read_bytes(), type=dict[str, str])
+                return found if is_locked(data / FLEET_FILE) else {}
+    return {}
+
+
+def uses_local_fleet(settings: Settings) -> bool:
+    """Whether a fleet is up in the directory of these settings, and they name no other one."""
+    found = read_connection(settings.data)
+    return found is not None and settings.kafka in ("", found.kafka) and settings.redis in ("", found.redis)
+
+
+def outages_of(settings: Settings) -> Mapping[str, str]:
+    """Return the supervised services of the fleet that these settings mean, with their outages' causes."""
+    return read_outages(settings.data) if uses_local_fleet(settings) else {}
+
+
+def is_disturbed(settings: Settings) -> bool:
+    """Whether the fleet is a local one that waits for a service or for disk space."""
+    if not uses_local_fleet(settings):
+        return False
+    return any(read_outages(settings.data).values()) or find_full_disk(written_folders(settings)) is not None
+
+
+class OutageNotes:
+    """Prints a line when an outage begins, gets another cause, or ends."""
+
+    def __init__(self, data: Path, folders: Sequence[Path], say: Callable[[str], None]) -> None:
+        self._data, self._folders, self._say = data, folders, say
+        self._shown: dict[str, str] = {}
+
+    def update(self) -> None:
+        """Print what has changed since the last call."""
+        full = find_full_disk(self._folders)
+        self._show(_DISK, f"Warning: {full.reason}. {full.remedy}" if full else "", "The disk has room again")
+        for name, cause in read_outages(self._data).items():
+            self._show(name, cause and f"{name} is down: {cause}", f"{name} is running again")
+
+    def _show(self, name: str, line: str, at_end: str) -> None:
+        if line != self._shown.get(name, ""):
+            self._shown[name] = line
+            with suppress(OSError, SystemExit):  # the output may be on the full disk, or a closed pipe
+                self._say(line or at_end)
+
+    @contextmanager
+    def printing(self) -> Iterator[None]:
+        """Print changes from another thread, while the context is open."""
+        stop = threading.Event()
+
+        def follow() -> None:
+            while not stop.wait(LOOK_SECONDS):
+                self.update()
+
+        self.update()
+        thread = threading.Thread(target=follow, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            thread.join()

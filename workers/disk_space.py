@@ -1,0 +1,42 @@
+"""Finds a folder whose disk is nearly full."""
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from codeconvoy.schemas.errors import DiskFull
+
+RESERVE_BYTES, RESERVE_FILES = 500 * 10**6, 10_000
+"""What is left to the broker and to running tasks when no new agent starts."""
+RESERVE_SHARE = 0.1
+"""The most that a reserve takes of a small disk."""
+
+
+def find_full_disk(folders: Iterable[Path]) -> DiskFull | None:
+    """Return the error for the first folder whose disk has less than its reserve left."""
+    for folder in folders:
+        if (about := _statvfs(folder)) is not None and (needed := lacking_reserve(about)):
+            return DiskFull(f"the disk of {folder} is full, or nearly: less than {needed} free")
+    return None
+
+
+def lacking_reserve(about: os.statvfs_result) -> str:
+    """Name the reserve that a file system lacks; empty if it has room. A total of 0 means no limit."""
+    reserve = min(RESERVE_BYTES, RESERVE_SHARE * about.f_blocks * about.f_frsize)
+    if about.f_bavail * about.f_frsize < reserve:
+        return f"{reserve / 10**6:.3g} MB"
+    files = int(min(RESERVE_FILES, RESERVE_SHARE * about.f_files))
+    return f"{files:,} inodes" if about.f_favail < files else ""
+
+
+def _statvfs(folder: Path) -> os.statvfs_result | None:
+    """Describe the file system that holds a folder, or will hold it. None if it is read-only or unknown."""
+    for place in (folder, *folder.parents):
+        try:
+            about = os.statvfs(place)
+        except FileNotFoundError:
+            continue
+        except OSError:
+            return None
+        return None if about.f_flag & os.ST_RDONLY else about
+    return None

@@ -1,0 +1,61 @@
+"""Recognises a usage limit: the account may make no calls until a time that is minutes to days away."""
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+
+LONGEST_RATE_LIMIT = 60.0
+"""Rates are per minute. A server that asks for a longer wait has a usage limit."""
+LONGEST_USAGE_LIMIT = 8 * 86_400.0
+"""Weekly limits are waited for. An account that is closed for longer counts as empty."""
+SHORTEST_WAIT = 5.0
+"""Also if the end has passed by this machine's clock, which may be ahead of the server's."""
+UNKNOWN_WAIT = 900.0
+"""Until the next try, if a limit's end is not known."""
+
+_CODE = "usage_limit_reached"
+_REGAIN = re.compile(r"regain access on (\d{4}-\d\d-\d\d)(?: at (\d\d:\d\d) UTC)?")
+_REPORTED = re.compile(
+    r"\b(?:usage|weekly|session|\d+-hour) limit (?:has been )?reached\b(?:\|(\d{10})\b)?"
+    r"|\b(?:hit|reached) your (?:\w+ )?(?:usage )?limit\b",
+    re.IGNORECASE,
+)
+
+
+def usage_limit_seconds(
+    headers: Mapping[str, str], body: object, retry_after: float | None, now: float
+) -> float | None:
+    """Return how long the usage limit behind a refusal lasts; None if it is none, or names no end."""
+    end = None
+    with suppress(ValueError, TypeError, OverflowError):
+        end = _end_in(headers, body, now)
+    if end is not None:
+        return max(end - now, retry_after or 0.0, SHORTEST_WAIT)
+    if retry_after is None:
+        return None
+    is_named = _CODE in str(body) or _REPORTED.search(str(body))
+    return max(retry_after, SHORTEST_WAIT) if is_named or retry_after > LONGEST_RATE_LIMIT else None
+
+
+def _end_in(headers: Mapping[str, str], body: object, now: float) -> float | None:
+    """Return the end that Anthropic or OpenAI name, in seconds since the epoch."""
+    reset = headers.get("anthropic-ratelimit-unified-reset")
+    if reset and headers.get("anthropic-ratelimit-unified-status") == "rejected":
+        return int(reset)
+    error = body.get("error", body) if isinstance(body, dict) else None
+    if isinstance(error, dict) and _CODE in (error.get("type"), error.get("code")):
+        if error.get("resets_in_seconds"):
+            return now + int(error["resets_in_seconds"])
+        if error.get("resets_at"):
+            return int(error["resets_at"])
+    if found := _REGAIN.search(str(body)):
+        return datetime.fromisoformat(f"{found[1]}T{found[2] or '00:00'}").replace(tzinfo=UTC).timestamp()
+    return None
+
+
+def reported_limit_seconds(failure: str, now: float) -> float | None:
+    """Return how long to wait after a coding agent's own failure; None if that names no usage limit."""
+    if (found := _REPORTED.search(failure)) is None:
+        return None
+    return min(max(int(found[1]) - now, SHORTEST_WAIT), LONGEST_USAGE_LIMIT) if found[1] else UNKNOWN_WAIT

@@ -1,0 +1,94 @@
+"""Keeps the whole fleet from calling a model while its account is at a usage limit."""
+
+from collections.abc import Callable
+from datetime import UTC, datetime
+
+import msgspec
+from redis.asyncio import Redis
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import Paused
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, Provider, Reply, server_of
+from codeconvoy.workers.llm.safeguards.shared_state import Cells
+
+CELLS = "usage"
+LOOK_SECONDS = 15.0
+"""Between two looks of a waiting task at its limit, which `convoy retry` may have lifted."""
+
+
+class UsageLimit(msgspec.Struct, frozen=True, array_like=True):
+    """The latest usage limit of a model."""
+
+    until: float = 0.0
+    """In seconds of the cell's clock."""
+    reason: str = ""
+
+
+class UsageLimitReached(ModelUnavailable, Paused):
+    """No call is made until the account's usage limit ends."""
+
+    def __init__(self, server: str, reason: str, seconds: float) -> None:
+        remedy = "If you raise the limit, `convoy retry` continues at once"
+        super().__init__(server, reason, remedy, retry_within=min(seconds, LOOK_SECONDS))
+        self.seconds = seconds
+
+
+def account_of(role: Role) -> str:
+    """Name what a usage limit belongs to: provider, server and model, with the login or key that pays."""
+    payer = "a login" if "login" in role.options else role.options.get("key", "")
+    return f"{server_of(role)} with {payer}" if payer else server_of(role)
+
+
+class UsageLimits:
+    """The usage limits of a fleet, by `account_of`."""
+
+    def __init__(self, cells: Cells[UsageLimit], now: Callable[[], int]) -> None:
+        """`now` gives milliseconds since the epoch."""
+        self._cells, self._now = cells, now
+
+    async def check(self, role: Role) -> None:
+        """Raise `UsageLimitReached` while a role's limit lasts."""
+
+        def look(limit: UsageLimit | None, now: float) -> tuple[UsageLimit, tuple[str, float]]:
+            limit = limit or UsageLimit()
+            return limit, (limit.reason, limit.until - now)
+
+        reason, seconds = await self._cells.change(account_of(role), look)
+        if seconds > 0:
+            raise UsageLimitReached(server_of(role), reason, seconds)
+
+    async def note(self, role: Role, seconds: float, cause: str) -> UsageLimitReached:
+        """Store a limit that lasts for `seconds` from now, and return its error."""
+        end = datetime.fromtimestamp(self._now() / 1000 + seconds, UTC).astimezone()
+        reason = f"usage limit reached, next call at {end:%Y-%m-%d %H:%M %Z}: {cause.rstrip('.')}"
+        await self._cells.change(account_of(role), lambda _, now: (UsageLimit(now + seconds, reason), None))
+        return UsageLimitReached(server_of(role), reason, seconds)
+
+
+async def forget_usage_limits(redis: Redis, prefix: str) -> None:
+    """Have the next calls find out again whether there is a limit."""
+    async for key in redis.scan_iter(f"{{{prefix}:{CELLS}:*", count=1_000):
+        await redis.unlink(key)
+
+
+class UsageLimitedProvider(Provider):
+    """A provider that sends nothing while its usage limit lasts."""
+
+    def __init__(self, provider: Provider, role: Role, limits: UsageLimits) -> None:
+        self.name = provider.name
+        self._provider, self._role, self._limits = provider, role, limits
+
+    @override
+    async def call(self, request: Call) -> Reply:
+        await self._limits.check(self._role)
+        try:
+            return await self._provider.call(request)
+        except CallFailed as failed:
+            if failed.usage_limit is None:
+                raise
+            raise await self._limits.note(self._role, failed.usage_limit, failed.cause) from failed
+
+    @override
+    async def close(self) -> None:
+        await self._provider.close()

@@ -1,0 +1,46 @@
+"""An event loop whose clock stands still while its process does not run.
+
+The monotonic clock leaves out the sleep of a Linux machine, but not the time in which a process is stopped or
+its virtual machine is frozen. After that, all time limits of tasks, sandboxes and requests would end at once.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+from typing_extensions import override
+
+TICK_SECONDS = 2.0
+"""A loop that runs reads its clock at least so often."""
+MAX_STEP_SECONDS = 5.0
+"""What counts of the time between two readings. It is more than the pool engine's `stale_seconds`, so that
+the engine still notices that it was stopped."""
+
+T = TypeVar("T")
+
+
+class RunningTimeLoop(asyncio.SelectorEventLoop):
+    """Measures all timers and timeouts in the time that the process has run."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._read_at = self._elapsed = clock()
+        super().__init__()
+        self._tick()
+
+    @override
+    def time(self) -> float:
+        now = self._clock()
+        self._elapsed += min(now - self._read_at, MAX_STEP_SECONDS)
+        self._read_at = now
+        return self._elapsed
+
+    def _tick(self) -> None:
+        self.call_later(TICK_SECONDS, self._tick)
+
+
+def run_in_running_time(main: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine as `asyncio.run` does, on a `RunningTimeLoop`."""
+    with asyncio.Runner(loop_factory=RunningTimeLoop) as runner:
+        return runner.run(main)

@@ -1,0 +1,58 @@
+"""Pauses a worker's tasks while a disk is full, and reports all its pauses to their jobs."""
+
+import asyncio
+import errno
+import math
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from codeconvoy.schemas.errors import DiskFull, Paused
+from codeconvoy.schemas.job.state import GIT_ROLE, SERVICE_ROLES
+from codeconvoy.schemas.job_facts import WorkPaused
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+PAUSE_SECONDS = 90
+"""The longest pause that one report announces."""
+REPORT_SECONDS = 60
+"""Until a pause that goes on is reported again."""
+_NO_ROOM = (os.strerror(errno.ENOSPC), os.strerror(errno.EDQUOT))
+
+
+class Pauses:
+    """The pauses of one worker."""
+
+    def __init__(self, writer: ProposalWriter, folders: Sequence[Path]) -> None:
+        """`folders` are those that the fleet writes to on this machine."""
+        self._writer, self._folders = writer, folders
+        self._due: dict[str, float] = {}
+        """When each paused job needs its next report, on the loop's clock."""
+
+    def check_start(self, task: Task) -> None:
+        """Raise `DiskFull` if an agent must not start. Landing and publishing go on while they can."""
+        if task.role not in SERVICE_ROLES and (full := find_full_disk(self._folders)):
+            raise full
+
+    def check_failure(self, task: Task, reason: str) -> None:
+        """Raise `DiskFull` if a task's failure may be that of a disk, which must not cost it a round."""
+        if full := find_full_disk(self._folders):
+            raise full
+        # The repository may be on another disk. A sandbox's own room is a limit that no waiting lifts.
+        if task.role == GIT_ROLE and any(words in reason for words in _NO_ROOM):
+            raise DiskFull(f"the disk of the repository is full: {reason}")
+
+    async def report(self, task: Task, pause: Paused, reason: str) -> None:
+        """Report a pause to the task's job, unless an earlier report still covers it."""
+        now = asyncio.get_running_loop().time()
+        self._due = {job_id: due for job_id, due in self._due.items() if due > now}
+        if not task.job_id or task.job_id in self._due:
+            return
+        seconds = math.ceil(min(pause.seconds, PAUSE_SECONDS))
+        self._due[task.job_id] = now + min(pause.seconds, REPORT_SECONDS)
+        try:
+            await self._writer.report_pause(task, WorkPaused(reason=reason, seconds=seconds))
+        except BaseException:
+            self._due.pop(task.job_id, None)
+            raise

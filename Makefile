@@ -58,9 +58,11 @@ agents: $(VENV)/.dev ## run each further coding agent (OpenCode, Gemini CLI, Cop
 	@$(INSTALL) bwrap npm
 	$(BIN)/pytest tests/agents
 
-soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1)
+SOAK = $(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED))
+soak: $(VENV)/.dev ## strike a fleet at work with faults, and look for lost work (MINUTES=10 SEED=… BROKERS=1|3 SCALING=1 OWN_FLEET=1)
 	@$(INSTALL) bwrap $(if $(SCALING),npm)
-	$(BIN)/python -m tests.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling)
+	$(if $(OWN_FLEET),,$(SOAK) $(if $(BROKERS),--brokers $(BROKERS)) $(if $(SCALING),--scaling))
+	$(if $(BROKERS)$(SCALING),,$(SOAK) --own-fleet)
 
 bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its baseline (FIGURES="start landing" for some)
 	@mkdir -p build

@@ -84,8 +84,7 @@ def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
         on_command(step, payload)  # it is answered, but must not create or change a job
         return job, tuple(step.commands)
     if isinstance(payload, Heartbeat):  # it is not counted: readers would take it for progress
-        if job.spec is not None and not job.ended:
-            note_running(step, payload.at)
+        note_running(step, payload.at)
         return step.job, ()
     # Facts that come after the end count, but the time of the end stays.
     updated_at = job.updated_at if job.ended else max(job.updated_at, fact.timestamp)

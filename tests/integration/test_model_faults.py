@@ -432,6 +432,6 @@ def test_an_absurd_wait_is_waited_for_without_a_slot_and_without_using_up_a_roun
     until(lambda: all(world.fleet[api].metric(stuck) == 1 for api in APIS), "they wait")
     assert world.seen(rows) == [1, 1, 1], "it was asked within the hour"
     with Redis.from_url(world.redis) as redis:  # as when the hour is over
-        redis.delete(*redis.scan_iter(f"{{{world.fleet.prefix}:line:*"))
+        redis.delete(*redis.scan_iter(f"{{{world.fleet.prefix}:usage:*"))
     all_done(world.end(tmp_path, job_id), "hour")
     assert world.seen(rows) == [2, 2, 2]

@@ -33,6 +33,16 @@ def move_clock(file: Path) -> None:
     time.time_ns = lambda: real_ns() + _SECONDS.unpack(shown[:])[0] * 10**9
 
 
+def shared_clock(file: Path) -> dict[str, str]:
+    """Return variables with which every Python process that inherits them follows the file."""
+    set_clock(file, 0)
+    start = (
+        f"import pathlib, runpy\nrunpy.run_path({__file__!r})['move_clock'](pathlib.Path({str(file)!r}))\n"
+    )
+    (file.parent / "sitecustomize.py").write_text(start)
+    return {"PYTHONPATH": str(file.parent)}
+
+
 if __name__ == "__main__":
     move_clock(Path(os.environ[CLOCK_FILE]))
     # Not before: a module may keep the function that it has found.

@@ -1,0 +1,131 @@
+"""A worker waits out full disks, usage limits and outages, which cost its tasks neither rounds nor time."""
+
+import asyncio
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from codeconvoy.schemas.errors import AgentError, DiskFull, Unavailable
+from codeconvoy.schemas.job_facts import WorkPaused
+from codeconvoy.schemas.proposals import Void
+from codeconvoy.schemas.tasks import EditWork, PublishWork
+from codeconvoy.workers.bus.protocol import Record
+from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitReached
+from codeconvoy.workers.tasks import pauses
+from codeconvoy.workers.tasks.run_while import run_while
+from tests.support.scripted_provider import clock, virtually
+from tests.support.task_world import TaskWorld, a_task
+
+
+class World(TaskWorld):
+    """One worker, whose executor does what a test says."""
+
+    def __init__(self, does=lambda task: Void(reason="nothing to do")):
+        super().__init__({"a": b"1"})
+        self.does, self.calls, self.worker = does, 0, self.handler(self)
+
+    async def execute(self, task):
+        self.calls += 1
+        return self.does(task)
+
+    def do(self, task):
+        return self.worker.handle(Record("tasks.r", 0, 0, "a", msgspec.json.encode(task)))
+
+
+@pytest.fixture
+def full(monkeypatch):
+    """The disks that are full."""
+    disks = []
+    monkeypatch.setattr(
+        pauses, "find_full_disk", lambda _: DiskFull(f"{disks[0]} is full") if disks else None
+    )
+    return disks
+
+
+def reported(world):
+    return [fact.payload for fact in world.log.facts]
+
+
+def test_no_agent_starts_on_a_full_disk_and_the_job_is_paused_meanwhile(full):
+    async def run():
+        world = World()
+        full.append(Path("/data"))
+        for _ in range(30):
+            with pytest.raises(DiskFull):
+                await world.do(a_task(EditWork()))
+            await asyncio.sleep(5)
+        assert world.calls == 0
+        assert reported(world) == [WorkPaused(reason=str(DiskFull("/data is full")), seconds=90)] * 3
+        full.clear()
+        assert await world.do(a_task(EditWork()))
+
+    virtually(run)
+
+
+def test_a_failure_on_a_disk_that_has_filled_up_costs_no_round(full):
+    def fail(task):
+        full.append(Path("/data"))
+        raise AgentError("prepare has failed")
+
+    async def run():
+        world = World(fail)
+        with pytest.raises(DiskFull):
+            await world.do(a_task(EditWork()))
+        assert world.calls == len(reported(world)) == 1
+
+    virtually(run)
+
+
+@pytest.mark.parametrize(("role", "waits"), [("git", True), ("runner", False)])
+def test_git_waits_for_room_in_the_repository_but_a_sandbox_that_is_full_fails(full, role, waits):
+    async def run():
+        world = World(lambda task: Void(reason="write error: No space left on device"))
+        task = msgspec.structs.replace(a_task(PublishWork()), role=role)
+        [outcome] = await asyncio.gather(world.do(task), return_exceptions=True)
+        assert isinstance(outcome, DiskFull) if waits else len(outcome) == 1
+
+    virtually(run)
+
+
+def test_a_usage_limit_pauses_the_job_no_longer_than_it_lasts():
+    def refuse(task):
+        raise UsageLimitReached("server", "usage limit reached", 20.5)
+
+    async def run():
+        world = World(refuse)
+        with pytest.raises(UsageLimitReached):
+            await world.do(a_task(EditWork()))
+        assert [pause.seconds for pause in reported(world)] == [21]
+
+    virtually(run)
+
+
+@pytest.mark.parametrize("service", ["Redis", "broker"])
+def test_an_outage_is_not_part_of_the_time_of_a_task(service):
+    async def run():
+        def is_away(name):
+            return name == service and 10 < clock() <= 510
+
+        async def is_wanted():
+            if is_away("Redis"):
+                raise Unavailable("Redis", "refused", "Wait")
+            return True
+
+        with pytest.raises(AgentError, match="not done within 60 s"):
+            await run_while(is_wanted, asyncio.sleep(10**6), 60, is_broker_away=lambda: is_away("broker"))
+        assert clock() == pytest.approx(560, abs=2)
+
+    virtually(run)
+
+
+def test_work_whose_own_time_limit_ends_in_an_outage_is_tried_again():
+    async def work():
+        await asyncio.sleep(60)
+        raise AgentError("no answer within the task's 60 s")
+
+    async def run():
+        with pytest.raises(Unavailable):
+            await run_while(lambda: asyncio.sleep(0, True), work(), 60, is_broker_away=lambda: clock() > 10)
+
+    virtually(run)

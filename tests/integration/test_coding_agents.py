@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 import psutil
@@ -449,6 +450,33 @@ def test_real_agents_get_another_chance_until_their_work_is_good(place: Place) -
     calls = sum("costly" in str(one.messages) for one in server.asked[begun:])
     assert (ended["status"], ended["spent"]["calls"]) == ("budget_exhausted", calls), ended
     assert ended["spent"]["usd"] == pytest.approx(calls * 0.45, abs=1e-4) and 0 < calls * 0.45 <= 1.5
+
+
+def test_real_agents_go_on_after_a_usage_limit_without_losing_a_round(place: Place) -> None:
+    fleet, refused, is_raised = place.fleet, list[Asked](), Event()
+
+    def model(asked: Asked) -> Said | Fault:
+        if results(asked) == 1 and not is_raised.is_set():
+            refused.append(asked)
+            return status(429, type="usage_limit_reached", resets_in_seconds=5 * 3_600)
+        return editor(asked)
+
+    def waiting_agents() -> float:
+        return sum(fleet[role].metric(r'convoy_agents\{[^}]*state="stuck"\}') for role in REAL_ROLES)
+
+    place.server.model = model
+    tasks = [
+        {"role": role, "goal": f"RUN echo 1 >> {role}.txt\nRUN echo 2 >> {role}.txt"} for role in REAL_ROLES
+    ]
+    job_id = fleet.submit(place.job(*tasks, max_rounds=1))
+    until(lambda: waiting_agents() == len(refused) == 2, fleet.logs)
+    job = until(lambda: (found := fleet.job(job_id)) and found.paused_ms and found, "the job is paused")
+    assert "usage limit reached, next call at" in job.pause.reason
+    assert len(refused) == 2
+    is_raised.set()
+    assert fleet.end(fleet.begin("retry", job_id, "-o", "json")).json()["status"] == "succeeded", fleet.logs()
+    files = place.files(f"convoy/{place.directory.name}")
+    assert [files[f"{role}.txt"] for role in REAL_ROLES] == [b"1\n2\n"] * 2
 
 
 def test_agents_begin_again_without_paying_twice(place: Place) -> None:

@@ -52,6 +52,8 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """A message of the agent, for the transcript. Default: `summary`."""
     output: str = ""
     """The output of a tool, for the transcript."""
+    limit_ends: str = ""
+    """When the usage limit ends that it has reached, in seconds since the epoch."""
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,6 +73,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     """The last message that was marked as an answer. Of plain text: all output from the mark on."""
     printed: tuple[tuple[EntryKind, str], ...] = ()
     """The texts that the last event adds to the transcript."""
+    limit_ends: int = 0
 
     @property
     def question(self) -> str:
@@ -128,6 +131,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         failure=_text(found.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
         denied=before.denied + tuple(map(_text, found.get("denied") or ())),
         cost_usd=_dollars(found.get("cost")) or before.cost_usd,
+        limit_ends=ends if isinstance(ends := found.get("limit_ends"), int) and ends else before.limit_ends,
         events=before.events + 1,
         is_piece=bool(piece),
         printed=() if piece else tuple(one for one in _printed(before, found) if one[1]),

@@ -167,7 +167,7 @@ class AgentRun:
             self.answer = ended.progress.answer.strip() or self.answer
             self._reported_usd = ended.progress.cost_usd or self._reported_usd
             if not self.url and (failure := failure_of(program.preset, ended)):
-                await self.calls.note_own_failure(failure.reason)
+                await self.calls.note_own_failure(failure.reason, ended.progress.limit_ends)
             if self.calls.failure is not None:
                 raise self.calls.failure
             if turn.is_stuck:

@@ -17,8 +17,8 @@ UNKNOWN_WAIT = 900.0
 _CODE = "usage_limit_reached"
 _REGAIN = re.compile(r"regain access on (\d{4}-\d\d-\d\d)(?: at (\d\d:\d\d) UTC)?")
 _REPORTED = re.compile(
-    r"\b(?:usage|weekly|session|\d+-hour) limit (?:has been )?reached\b(?:\|(\d{10})\b)?"
-    r"|\b(?:hit|reached) your (?:\w+ )?(?:usage )?limit\b",
+    r"\b(?:usage|weekly|session|\d+-hour) limit (?:has been )?reached\b"
+    r"|\b(?:hit|reached) your (?:usage|weekly|session|\d+-hour) limit\b",
     re.IGNORECASE,
 )
 
@@ -54,8 +54,11 @@ def _end_in(headers: Mapping[str, str], body: object, now: float) -> float | Non
     return None
 
 
-def reported_limit_seconds(failure: str, now: float) -> float | None:
-    """Return how long to wait after a coding agent's own failure; None if that names no usage limit."""
-    if (found := _REPORTED.search(failure)) is None:
-        return None
-    return min(max(int(found[1]) - now, SHORTEST_WAIT), LONGEST_USAGE_LIMIT) if found[1] else UNKNOWN_WAIT
+def reported_limit_seconds(failure: str, ends: int, now: float) -> float | None:
+    """Return how long to wait after a coding agent's own failure; None if no usage limit has caused it.
+
+    `ends` is the end of a limit that the agent has reported, in seconds since the epoch, or 0.
+    """
+    if now < ends <= now + LONGEST_USAGE_LIMIT:
+        return max(ends - now, SHORTEST_WAIT)
+    return UNKNOWN_WAIT if _REPORTED.search(failure) else None

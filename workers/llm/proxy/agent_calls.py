@@ -112,9 +112,9 @@ class AgentCalls:
             return True
         return bool(self._held_at) and time.monotonic() - self._held_at[-1] >= FLUSH_SECONDS
 
-    async def note_own_failure(self, failure: str) -> None:
+    async def note_own_failure(self, failure: str, limit_ends: int) -> None:
         """Set `failure` if an agent that calls its vendor directly has reported a usage limit."""
-        if (seconds := reported_limit_seconds(failure, time.time())) is not None:
+        if (seconds := reported_limit_seconds(failure, limit_ends, time.time())) is not None:
             models, cause = self._models, self._models.redact(failure)[:MAX_CAUSE_CHARS]
             self.failure = await models.usage_limits.note(models.role, seconds, cause)
 

@@ -1,12 +1,15 @@
 """Usage limits: how they are recognised, and that nothing is sent while they last."""
 
 import asyncio
+import json
 from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
 from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.agents.coding.printed_events import Progress, progress_after
 from codeconvoy.workers.llm.provider import Failure
 from codeconvoy.workers.llm.providers import http_errors
 from codeconvoy.workers.llm.providers.http_errors import status_failure
@@ -55,16 +58,19 @@ def test_a_refusal_is_a_usage_limit_if_its_end_is_known_and_within_days(
 
 
 @pytest.mark.parametrize(
-    ("failure", "seconds"),
+    ("failure", "status", "seconds"),
     [
-        (f"Claude AI usage limit reached|{NOW + 500}", 500),
-        ("You've hit your limit · resets 3pm (Europe/Berlin)", UNKNOWN_WAIT),
-        ("You've hit your usage limit. Try again at 3:05 PM.", UNKNOWN_WAIT),
-        ("Context limit reached", None),
+        ("You've hit your 5-hour limit · resets 3:54am (UTC)", "rejected", 500),
+        ("You've hit your usage limit. Try again at 3:05 PM.", "", UNKNOWN_WAIT),
+        ("Context limit reached", "allowed", None),
     ],
 )
-def test_an_agent_with_a_login_reports_its_limit_itself(failure, seconds):
-    assert reported_limit_seconds(failure, NOW) == seconds
+def test_an_agent_with_a_login_reports_its_limit_itself(failure, status, seconds):
+    about = {"status": status, "resetsAt": NOW + 500, "isUsingOverage": False}
+    progress = Progress()
+    for event in ({"type": "rate_limit_event", "rate_limit_info": about}, {"type": "result"}):
+        progress = progress_after(progress, json.dumps(event).encode(), presets()["claude-code"].events)
+    assert reported_limit_seconds(failure, progress.limit_ends, NOW) == seconds
 
 
 def test_one_request_finds_a_limit_and_the_next_is_sent_at_its_end():

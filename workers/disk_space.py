@@ -1,7 +1,9 @@
 """Finds a folder whose disk is nearly full."""
 
+import errno
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from codeconvoy.schemas.errors import DiskFull
@@ -10,6 +12,7 @@ RESERVE_BYTES, RESERVE_FILES = 500 * 10**6, 10_000
 """What is left to the broker and to running tasks when no new agent starts."""
 RESERVE_SHARE = 0.1
 """The most that a reserve takes of a small disk."""
+NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 
 
 def find_full_disk(folders: Iterable[Path]) -> DiskFull | None:
@@ -27,6 +30,16 @@ def lacking_reserve(about: os.statvfs_result) -> str:
         return f"{reserve / 10**6:.3g} MB"
     files = int(min(RESERVE_FILES, RESERVE_SHARE * about.f_files))
     return f"{files:,} inodes" if about.f_favail < files else ""
+
+
+@contextmanager
+def ignoring_full_disk() -> Iterator[None]:
+    """Go on if a line of progress can't be written, because the output goes to a file on a full disk."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in NO_ROOM:
+            raise
 
 
 def _statvfs(folder: Path) -> os.statvfs_result | None:

@@ -79,6 +79,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.disk_space import ignoring_full_disk
 from codeconvoy.workers.projection.protocol import Jobs
 
 POLL_SECONDS = 0.2
@@ -567,7 +568,8 @@ async def follow(
             known = (before.job.facts, before.activities, before.gate) if before is not None else None
             has_changed = (job.facts, look.activities, look.gate) != known
             if every_look or has_changed:
-                show(before, look)
+                with ignoring_full_disk():
+                    show(before, look)
             if has_changed:
                 before, changed_at, told = look, clock(), False
             if job.ended:
@@ -576,5 +578,6 @@ async def follow(
         if not told and clock() - changed_at > QUIET_SECONDS:
             told = True
             standstill = await explain_standstill(fleet, before)
-            stderr().print(f"No progress for {QUIET_SECONDS:.0f} s. {standstill}")
+            with ignoring_full_disk():
+                stderr().print(f"No progress for {QUIET_SECONDS:.0f} s. {standstill}")
         await asyncio.sleep(POLL_SECONDS)

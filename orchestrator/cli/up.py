@@ -43,6 +43,7 @@ from codeconvoy.orchestrator.operations.redis_health import look_at_redis
 from codeconvoy.orchestrator.processes.probe import Figures
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.disk_space import ignoring_full_disk
 
 MAX_WORKERS = 64
 _POLL_SECONDS = 0.2
@@ -262,7 +263,8 @@ class _Teller:
             self._say(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")
 
     def _say(self, line: str) -> None:
-        self._console.print(line, soft_wrap=True)
+        with ignoring_full_disk():
+            self._console.print(line, soft_wrap=True)
 
 
 def fleet_view(children: Sequence[Child]) -> Group:

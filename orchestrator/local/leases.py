@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.local.outages import OutageNotes
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.disk_space import find_full_disk
 
 START_SECONDS = 600.0
 """For a broker and the processes to start, and to fold the logs."""
@@ -129,7 +130,7 @@ class _Wait:
 
     def __init__(self, data: Path, say: Say) -> None:
         self._logs, self._say, self._pauses = data / "logs", say, 0
-        self._outages = OutageNotes(data, (data,), say)
+        self._outages = OutageNotes(data, (data.absolute(),), say)
 
     def pause(self) -> None:
         time.sleep(_POLL_SECONDS)
@@ -232,4 +233,6 @@ def _why_it_ended(log: Path) -> tuple[str, str]:
     errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", said, re.MULTILINE)
     if errors:
         return errors[-1]
+    if full := find_full_disk([log.parent.parent.absolute()]):  # then its log may be empty
+        return full.reason, "Make room, or set CONVOY_DATA"
     return (said.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"

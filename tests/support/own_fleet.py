@@ -127,6 +127,7 @@ class OwnFleet:
         name, team = f"job{len(self.runs)}", [Agent(next(self._numbers)) for _ in range(agents)]
         tasks = [{"goal": agent.goal, "role": "script"} for agent in team]
         job = {"repository": str(self.repo), "goal": name, "workspace": name, "check": "true", "tasks": tasks}
+        job["pipeline"] = {"review": [], "test": []}
         file, log = self._directory / f"{name}.yaml", self._directory / f"{name}.log"
         file.write_text(json.dumps(job | fields))
         with log.open("wb") as output:

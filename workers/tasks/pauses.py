@@ -1,7 +1,6 @@
 """Pauses a worker's tasks while a disk is full, and reports all its pauses to their jobs."""
 
 import asyncio
-import errno
 import math
 import os
 from collections.abc import Sequence
@@ -11,14 +10,13 @@ from codeconvoy.schemas.errors import DiskFull, Paused
 from codeconvoy.schemas.job.state import GIT_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 PAUSE_SECONDS = 90
 """The longest pause that one report announces."""
 REPORT_SECONDS = 60
 """Until a pause that goes on is reported again."""
-_NO_ROOM = (os.strerror(errno.ENOSPC), os.strerror(errno.EDQUOT))
 
 
 class Pauses:
@@ -40,7 +38,7 @@ class Pauses:
         if full := find_full_disk(self._folders):
             raise full
         # The repository may be on another disk. A sandbox's own room is a limit that no waiting lifts.
-        if task.role == GIT_ROLE and any(words in reason for words in _NO_ROOM):
+        if task.role == GIT_ROLE and any(os.strerror(number) in reason for number in NO_ROOM):
             raise DiskFull(f"the disk of the repository is full: {reason}")
 
     async def report(self, task: Task, pause: Paused, reason: str) -> None:

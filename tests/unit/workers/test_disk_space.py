@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from codeconvoy.workers.disk_space import find_full_disk, lacking_reserve
+from codeconvoy.workers.disk_space import find_full_disk, ignoring_full_disk, lacking_reserve
 
 MB = 10**6
 
@@ -38,3 +38,10 @@ def test_the_folder_on_the_full_disk_is_named_also_before_it_exists(tmp_path, mo
     assert f"the disk of {tmp_path}/cache is full" in str(
         find_full_disk([tmp_path.parent, tmp_path / "cache"])
     )
+
+
+def test_only_a_full_disk_is_ignored(tmp_path):
+    with ignoring_full_disk(), open("/dev/full", "w") as output:
+        print("progress", file=output, flush=True)
+    with pytest.raises(FileNotFoundError), ignoring_full_disk():
+        (tmp_path / "absent").read_text()

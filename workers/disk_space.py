@@ -1,18 +1,23 @@
-"""Finds a folder whose disk is nearly full."""
+"""Finds a folder whose disk is nearly full, and waits for room."""
 
+import asyncio
 import errno
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from typing import TypeVar
 
-from codeconvoy.schemas.errors import DiskFull
+from codeconvoy.schemas.errors import ConvoyError, DiskFull
 
 RESERVE_BYTES, RESERVE_FILES = 500 * 10**6, 10_000
 """What is left to the broker and to running tasks when no new agent starts."""
 RESERVE_SHARE = 0.1
 """The most that a reserve takes of a small disk."""
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
+LOOK_SECONDS = 1.0
+
+T = TypeVar("T")
 
 
 def find_full_disk(folders: Iterable[Path]) -> DiskFull | None:
@@ -30,6 +35,18 @@ def lacking_reserve(about: os.statvfs_result) -> str:
         return f"{reserve / 10**6:.3g} MB"
     files = int(min(RESERVE_FILES, RESERVE_SHARE * about.f_files))
     return f"{files:,} inodes" if about.f_favail < files else ""
+
+
+async def retry_with_room(work: Callable[[], Awaitable[T]], folders: Sequence[Path]) -> T:
+    """Do work. If it fails while the disk of one of the folders is full, repeat it when there is room."""
+    while True:
+        try:
+            return await work()
+        except (OSError, ConvoyError):
+            if find_full_disk(folders) is None:
+                raise
+        while find_full_disk(folders) is not None:  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_SECONDS)
 
 
 @contextmanager

@@ -110,6 +110,7 @@ def _coding_agent_handler(
         jobs=parts.jobs,
         transcripts=parts.transcripts,
         lens=role.lens,
+        folders=parts.folders,
     )
     return parts.handler(CodingAgentTasks(tools))
 

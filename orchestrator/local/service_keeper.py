@@ -94,10 +94,10 @@ class ServiceKeeper:
             try:
                 self._service.restart(self._stop.is_set)
                 return not self._stop.is_set()
-            except Unavailable as failed:
-                self._report(f"it can't be restarted: {failed.reason}. Trying again")
-            except OSError as error:
-                self._report(f"it can't be restarted: {error}. Trying again")
+            except (Unavailable, OSError) as error:
+                cause = error.reason if isinstance(error, Unavailable) else str(error)
+                full = " while its disk is full" if find_full_disk([self._data]) else ""
+                self._report(f"it can't be restarted{full}: {cause}. Trying again")
             failures += 1
             self._pause(pause_after(failures, self._times.restart))
         return False

@@ -3,7 +3,7 @@
 import asyncio
 import math
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from codeconvoy.schemas.errors import DiskFull, Paused
@@ -11,7 +11,10 @@ from codeconvoy.schemas.job.state import GIT_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk
+from codeconvoy.workers.engine.handler import AWAY
+from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+from codeconvoy.workers.tasks.redact_results import MAX_CHARS
 
 PAUSE_SECONDS = 90
 """The longest pause that one report announces."""
@@ -22,9 +25,16 @@ REPORT_SECONDS = 60
 class Pauses:
     """The pauses of one worker."""
 
-    def __init__(self, writer: ProposalWriter, folders: Sequence[Path]) -> None:
+    def __init__(
+        self,
+        writer: ProposalWriter,
+        redact: Redact,
+        folders: Sequence[Path],
+        is_broker_away: Callable[[], bool],
+    ) -> None:
         """`folders` are those that the fleet writes to on this machine."""
         self._writer, self._folders = writer, folders
+        self._redact, self._is_broker_away = redact, is_broker_away
         self._due: dict[str, float] = {}
         """When each paused job needs its next report, on the loop's clock."""
 
@@ -41,16 +51,24 @@ class Pauses:
         if task.role == GIT_ROLE and any(os.strerror(number) in reason for number in NO_ROOM):
             raise DiskFull(f"the disk of the repository is full: {reason}")
 
-    async def report(self, task: Task, pause: Paused, reason: str) -> None:
+    async def is_paused(self, task: Task) -> bool:
+        """Return whether the time of a running task stands still, since it may be unable to finish."""
+        if self._is_broker_away():
+            return True
+        if task.role not in SERVICE_ROLES and (full := find_full_disk(self._folders)):
+            await self.report(task, full)
+            return True
+        return False
+
+    async def report(self, task: Task, pause: Paused) -> None:
         """Report a pause to the task's job, unless an earlier report still covers it."""
         now = asyncio.get_running_loop().time()
         self._due = {job_id: due for job_id, due in self._due.items() if due > now}
         if not task.job_id or task.job_id in self._due:
             return
-        seconds = math.ceil(min(pause.seconds, PAUSE_SECONDS))
+        reason, seconds = self._redact(str(pause))[:MAX_CHARS], math.ceil(min(pause.seconds, PAUSE_SECONDS))
         self._due[task.job_id] = now + min(pause.seconds, REPORT_SECONDS)
         try:
             await self._writer.report_pause(task, WorkPaused(reason=reason, seconds=seconds))
-        except BaseException:
+        except AWAY:  # the next look reports it
             self._due.pop(task.job_id, None)
-            raise

@@ -23,16 +23,16 @@ async def run_while(
     work: Coroutine[Any, Any, T],
     seconds: float,
     hint: asyncio.Event | None = None,
-    is_broker_away: Callable[[], bool] = lambda: False,
+    is_paused: Callable[[], Awaitable[bool]] | None = None,
 ) -> T | None:
     """Run the work; None if it is no longer wanted. It has ended when this returns.
 
     Args:
         is_wanted: looked at now and then.
         work: what is to be done.
-        seconds: how long it may take. Time in which Redis or the broker is unavailable does not count.
+        seconds: how long it may take. Time in which Redis is unavailable does not count.
         hint: set by others if it is time for a look.
-        is_broker_away: asked at each look.
+        is_paused: whether the time since the last look does not count either.
 
     Raises:
         AgentError: it was not done in time.
@@ -53,7 +53,7 @@ async def run_while(
             try:
                 if not await is_wanted():
                     return None
-                is_outage = is_broker_away()
+                is_outage = is_paused is not None and await is_paused()
             except Unavailable:  # work that may have cost a model call is not thrown away for that
                 is_outage = True
             if is_outage:

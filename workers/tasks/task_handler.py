@@ -15,7 +15,6 @@ import errno
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Protocol
@@ -119,7 +118,7 @@ class TaskHandler(Handler):
     ) -> None:
         """`reader` is closed with the handler: what it was given reads the logs by it. No agent starts while
         the disk of one of the `folders` is full."""
-        self._pauses, self._is_broker_away = Pauses(writer, folders), is_broker_away
+        self._pauses = Pauses(writer, redact, folders, is_broker_away)
         self._executor, self._codec = executor, codec
         self._workspaces, self._records, self._writer = workspaces, records, writer
         self._redact, self._tracing, self._reader = redact, tracing, reader
@@ -155,8 +154,7 @@ class TaskHandler(Handler):
                 return ()
             return await self._handle(record, task)
         except Paused as pause:
-            with suppress(*AWAY):  # the next try reports it
-                await self._pauses.report(task, pause, self._redact(str(pause))[:MAX_CHARS])
+            await self._pauses.report(task, pause)
             raise
         except AWAY as away:
             await self._report_delay(task, self._redact(str(away)))
@@ -277,7 +275,7 @@ class TaskHandler(Handler):
                 lambda: is_awaited(self._workspaces, task),
                 self._executor.execute(task),
                 task.deadline_seconds,
-                is_broker_away=self._is_broker_away,
+                is_paused=partial(self._pauses.is_paused, task),
             )
         except AgentError as error:
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:

@@ -1,8 +1,9 @@
 """Runs a coding agent in its sandbox, turn by turn, until the caller accepts its work."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 from typing import TypeVar
 
 import msgspec
@@ -22,6 +23,7 @@ from codeconvoy.workers.agents.coding.refusals import Refusals
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
+from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.sandbox.directory import Directory
@@ -78,6 +80,8 @@ class AgentRun:
     record: Callable[[EntryKind, str], None] = lambda kind, text: None
     """Adds a text to the transcript."""
     refusals: Refusals = field(default_factory=Refusals)
+    folders: Sequence[Path] = ()
+    """Where the fleet writes on this machine. A full disk there must not end the agent."""
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported_usd: float = 0.0
@@ -105,7 +109,7 @@ class AgentRun:
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
                 raise failure
-            verdict = await judge(ended)
+            verdict = await retry_with_room(partial(judge, ended), self.folders)
             if not isinstance(verdict, Objection):
                 return verdict
             objection, message = verdict, verdict.message
@@ -251,7 +255,7 @@ class AgentRun:
             await self.inbox.refresh()
         if is_replaying:
             return ""
-        message = await news(made) if news else ""
+        message = await news(made) if news and not find_full_disk(self.folders) else ""
         # A refusal is no reason to interrupt a program, or to start another turn.
         refused = self.refusals.take() if self.program.preset.listens and not progress.has_ended else ""
         return "\n\n".join(filter(None, (message, refused)))

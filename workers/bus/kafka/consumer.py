@@ -7,6 +7,7 @@ commit.
 """
 
 import asyncio
+import logging
 import struct
 import time
 from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -64,6 +65,8 @@ _MOVED_ON = (
     KafkaError.FENCED_MEMBER_EPOCH,
 )
 """How the broker refuses the offsets of a member whose group has another generation by now."""
+
+logger = logging.getLogger(__name__)
 
 
 def generation(metadata: bytes) -> int:
@@ -126,11 +129,17 @@ class KafkaConsumer(Consumer):
         self.disconnects = 0
         self._check = BrokerCheck(settings, topics[0])
         self.is_closed = self._is_woken = False
+        self._is_replacing = False
+        self._settings, self._topics = settings, list(topics)
+        self._consumer = self._new_client()
+
+    def _new_client(self) -> Client:
+        client = Client({**self._settings, "error_cb": self._on_error})
         # Subscribing only notes the topics; the group is joined in the first poll.
-        self._consumer = Client({**settings, "error_cb": self._on_error})
-        self._consumer.subscribe(
-            list(topics), on_assign=self._on_assign, on_revoke=self._on_revoke, on_lost=self._on_lost
+        client.subscribe(
+            self._topics, on_assign=self._on_assign, on_revoke=self._on_revoke, on_lost=self._on_lost
         )
+        return client
 
     @property
     @override
@@ -220,8 +229,27 @@ class KafkaConsumer(Consumer):
             return
         # Tasks in flight survive an outage only if it is noticed before the session ends.
         has_tasks = self._outlasts_outages and timeout < _IDLE_POLL_SECONDS
-        if (gone := self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)) is not None:
+        gone = self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)
+        if gone is not None and self._outlasts_outages:
+            logger.warning("replacing a client that no longer reaches the broker: %s", gone.str())
+            self._replace_client()
+        elif gone is not None:
             self._fail(as_bus_error(gone))
+
+    def _replace_client(self) -> None:
+        """Join the group with a new client. The listener loses its partitions, but not its running tasks."""
+        lost, self._away = [*self._starts, *self._away], {}
+        self._forget(dict.fromkeys(lost))
+        self._losses += 1
+        if lost:
+            self._wait(self._listener.lost(lost))
+        self._is_replacing = True
+        try:
+            self._try(self._leave)
+            self._consumer.close()
+        finally:
+            self._consumer, self._is_replacing = self._new_client(), False
+        self._check.note_answer()
 
     def _fetch(self, max_records: int, seconds: float) -> None:
         """Hold what is there, waiting for the first record at most so long. consume() would wait on
@@ -321,7 +349,7 @@ class KafkaConsumer(Consumer):
         self._held = [record for record in self._held if record.at not in partitions]
 
     def _on_assign(self, consumer: Client, partitions: list[KafkaPartition]) -> None:
-        if self.is_closed:  # they are given back at once
+        if self.is_closed or self._is_replacing:  # they are given back at once
             return
         try:
             committed = self._committed(partitions)

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.proposals import StoredResult
@@ -67,6 +68,7 @@ class Tools:
     jobs: Jobs | None = None
     """The source of messages for running agents."""
     transcripts: RedisPrompts | None = None
+    folders: tuple[Path, ...] = ()
 
     @property
     def held(self) -> HeldProposals:
@@ -152,6 +154,7 @@ class AgentRuns:
                 conflicts,
                 begun.is_again,
                 refusals=Refusals(forwarding.failures),
+                folders=tools.folders,
             )
             if tools.jobs is not None and isinstance(task.work, EditWork):
                 run.inbox = Inbox(task.messages, partial(tools.jobs.messages, task.job_id, task.task_id))

@@ -10,6 +10,7 @@ from codeconvoy.schemas.errors import AgentError, DiskFull, Unavailable
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import EditWork, PublishWork
+from codeconvoy.workers import disk_space
 from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitReached
 from codeconvoy.workers.tasks import pauses
@@ -27,7 +28,8 @@ class World(TaskWorld):
 
     async def execute(self, task):
         self.calls += 1
-        return self.does(task)
+        made = self.does(task)
+        return await made if asyncio.iscoroutine(made) else made
 
     def do(self, task):
         return self.worker.handle(Record("tasks.r", 0, 0, "a", msgspec.json.encode(task)))
@@ -41,6 +43,10 @@ def full(monkeypatch):
         pauses, "find_full_disk", lambda _: DiskFull(f"{disks[0]} is full") if disks else None
     )
     return disks
+
+
+async def now(value):
+    return value
 
 
 def reported(world):
@@ -59,6 +65,28 @@ def test_no_agent_starts_on_a_full_disk_and_the_job_is_paused_meanwhile(full):
         assert reported(world) == [WorkPaused(reason=str(DiskFull("/data is full")), seconds=90)] * 3
         full.clear()
         assert await world.do(a_task(EditWork()))
+
+    virtually(run)
+
+
+def test_an_agent_that_ends_on_a_full_disk_waits_for_room_however_long(full, monkeypatch):
+    monkeypatch.setattr(disk_space, "find_full_disk", pauses.find_full_disk)
+
+    async def check():
+        if full:
+            raise OSError("No space left on device")
+        return Void(reason="checked")
+
+    def work(task):
+        full.append(Path("/data"))
+        asyncio.get_running_loop().call_later(1_000, full.clear)
+        return disk_space.retry_with_room(check, ())
+
+    async def run():
+        world = World(work)
+        [output] = await world.do(a_task(EditWork(), deadline_seconds=60))
+        assert (b"checked" in output.value, world.calls) == (True, 1)
+        assert sum(pause.seconds for pause in reported(world)) >= 1_000
 
     virtually(run)
 
@@ -113,7 +141,7 @@ def test_an_outage_is_not_part_of_the_time_of_a_task(service):
             return True
 
         with pytest.raises(AgentError, match="not done within 60 s"):
-            await run_while(is_wanted, asyncio.sleep(10**6), 60, is_broker_away=lambda: is_away("broker"))
+            await run_while(is_wanted, asyncio.sleep(10**6), 60, is_paused=lambda: now(is_away("broker")))
         assert clock() == pytest.approx(560, abs=2)
 
     virtually(run)
@@ -126,6 +154,6 @@ def test_work_whose_own_time_limit_ends_in_an_outage_is_tried_again():
 
     async def run():
         with pytest.raises(Unavailable):
-            await run_while(lambda: asyncio.sleep(0, True), work(), 60, is_broker_away=lambda: clock() > 10)
+            await run_while(lambda: now(True), work(), 60, is_paused=lambda: now(clock() > 10))
 
     virtually(run)

@@ -118,6 +118,32 @@ def test_a_member_that_never_finds_its_broker_again_is_given_up(
     asyncio.run(go())
 
 
+def test_a_worker_gets_a_new_client_instead_so_that_its_tasks_go_on(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(broker_check, "ASK_SECONDS", 0.1)
+    given = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "fetch.wait.max.ms": "10"}
+
+    async def go() -> None:
+        settings = consumer_settings(given, "group", "member")
+        member = KafkaConsumer(settings, ["t"], NoPartitions(), outlasts_outages=True)
+        async with asyncio.timeout(SECONDS):
+            while broker.answers < 3:
+                await member.poll(1, 0.1)
+            broker.is_listed, seen = False, broker.answers
+            while broker.answers == seen:
+                await member.poll(1, 0.1)
+            broker.is_listed = True
+            while "replacing a client" not in caplog.text:
+                await member.poll(1, 0.1)
+            seen = broker.answers
+            while broker.answers < seen + 3:
+                await member.poll(1, 0.1)
+        await member.close()
+
+    asyncio.run(go())
+
+
 def test_a_member_whose_broker_is_away_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """No client would reach it, and what works for this member would be cancelled."""
     monkeypatch.setattr(broker_check, "ASK_SECONDS", 0.0)

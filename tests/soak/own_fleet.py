@@ -111,7 +111,7 @@ class OwnFleetSoak:
 
     def _audit(self) -> None:
         audit = self._fleet.convoy("audit", "-o", "json")
-        if audit.returncode or json.loads(audit.stdout)["dead_letters"]:
+        if audit.returncode or json.loads(audit.stdout)["counts"]["dead_letters"]:
             self._violated(f"audit: {audit.stdout}{audit.stderr}")
         self._report.audits += 1
 

@@ -61,6 +61,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The spec's `gate` applies. False in records that were written before there was a gate."""
     remembers_votes: bool = False
     """Votes count beyond the version that they were cast on. False in records from before that rule."""
+    has_pauses: bool = False
+    """Pauses move the job's deadlines. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

@@ -57,6 +57,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         has_preflight=spec.preflight,
         may_use_gate=True,
         remembers_votes=True,
+        has_pauses=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -47,7 +47,7 @@ def find_pause(job: JobState, deadline: int, now: int) -> FleetPaused | None:
 
 def note_running(step: Step, timestamp: int) -> None:
     """Note that the orchestrator ran at this time."""
-    if timestamp > step.job.seen_at and step.job.spec is not None and not step.job.ended:
+    if timestamp > step.job.seen_at and step.job.has_pauses and not step.job.ended:
         step.change(seen_at=timestamp)
 
 

@@ -33,6 +33,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
         spec=spec, submitted_at=timestamp, has_preflight=fact.has_preflight, deadline=step.no_deadline_yet
     )
     step.change(wants_gate=fact.may_use_gate and wants_gate(spec), remembers_votes=fact.remembers_votes)
+    step.change(has_pauses=fact.has_pauses)
     _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
 
 

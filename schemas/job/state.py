@@ -421,6 +421,8 @@ class JobState(_State, frozen=True, kw_only=True):
     """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
     prepare_runs: tuple[PrepareRun, ...] = ()
     """The latest runs of `prepare`. No rule of the fold looks at them."""
+    has_pauses: bool = False
+    """If false, the job gets no heartbeats, and nothing moves its deadlines."""
     seen_at: int = 0
     """When the orchestrator last wrote about the job's deadlines, by its clock."""
     paused_until: int = 0

@@ -7,16 +7,24 @@ import pytest
 from codeconvoy.schemas.job.pauses import LATE_SECONDS, beat_of
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.waits import next_look, timed_facts
-from codeconvoy.schemas.job_facts import DeadlinePassed, FleetPaused, JobStatus, TaskDispatched, WorkPaused
+from codeconvoy.schemas.job_facts import (
+    DeadlinePassed,
+    FleetPaused,
+    JobStatus,
+    JobSubmitted,
+    TaskDispatched,
+    WorkPaused,
+)
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 
 HOUR = 3_600_000
 
 
-def started(**fields):
+def started(has_pauses=True, **fields):
     given = {"task_deadline_seconds": 3_600, "deadline_seconds": 7_200} | fields
-    world = JobWorld(spec(pipeline=EDITS_ONLY, **given))
+    world = JobWorld()
+    world.say(JobSubmitted(spec=spec(pipeline=EDITS_ONLY, **given), has_pauses=has_pauses))
     world.imports("a.py", "b.py")
     return world
 
@@ -104,8 +112,7 @@ def test_the_pauses_of_workers_and_of_the_fleet_count_once_and_end_by_themselves
     assert world.state.ends_as is JobStatus.TIMED_OUT
 
 
-def test_a_log_without_pauses_folds_as_if_there_were_none():
-    world = started(deadline_seconds=100)
-    world.now += 9 * HOUR
-    world.say(DeadlinePassed())
+def test_a_job_from_before_there_were_pauses_keeps_its_deadlines():
+    world = started(has_pauses=False)
+    sleep(world, 9 * HOUR)
     assert world.state.ends_as is JobStatus.TIMED_OUT

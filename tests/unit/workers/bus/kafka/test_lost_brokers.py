@@ -127,7 +127,7 @@ def test_a_worker_gets_a_new_client_instead_so_that_its_tasks_go_on(
     async def go() -> None:
         settings = consumer_settings(given, "group", "member")
         member = KafkaConsumer(settings, ["t"], NoPartitions(), outlasts_outages=True)
-        async with asyncio.timeout(SECONDS):
+        async with asyncio.timeout(WAIT_SECONDS):
             while broker.answers < 3:
                 await member.poll(1, 0.1)
             broker.is_listed, seen = False, broker.answers

@@ -26,7 +26,7 @@ from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice, on_queued, publish_landed
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.parallel import limit_agents
-from codeconvoy.schemas.job.pauses import note_running, on_fleet_paused, on_work_paused
+from codeconvoy.schemas.job.pauses import note_running, on_paused
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight, on_submitted
 from codeconvoy.schemas.job.preflight import is_preflight
 from codeconvoy.schemas.job.prepare_runs import on_preparing
@@ -129,10 +129,8 @@ def _on_fact(step: Step, payload: FactPayload, timestamp: int) -> None:
         case DeadlinePassed():
             note_running(step, timestamp)
             on_deadline(step, payload, timestamp)
-        case FleetPaused():
-            on_fleet_paused(step, payload)
-        case WorkPaused():
-            on_work_paused(step, payload, timestamp)
+        case FleetPaused() | WorkPaused():
+            on_paused(step, payload, timestamp)
         case CommandSubmitted():
             on_command(step, payload)
         case TaskDelayed(is_preparing=True):

@@ -51,6 +51,14 @@ def note_running(step: Step, timestamp: int) -> None:
         step.change(seen_at=timestamp)
 
 
+def on_paused(step: Step, fact: FleetPaused | WorkPaused, timestamp: int) -> None:
+    """Move the deadlines by a pause of either kind."""
+    if isinstance(fact, FleetPaused):
+        on_fleet_paused(step, fact)
+    else:
+        _on_work_paused(step, fact, timestamp)
+
+
 def on_fleet_paused(step: Step, fact: FleetPaused) -> None:
     """Move the deadlines by the time in which the fleet did not run."""
     _pause_until(step, fact.until, fact.since)
@@ -59,7 +67,7 @@ def on_fleet_paused(step: Step, fact: FleetPaused) -> None:
     note_running(step, fact.until)
 
 
-def on_work_paused(step: Step, fact: WorkPaused, timestamp: int) -> None:
+def _on_work_paused(step: Step, fact: WorkPaused, timestamp: int) -> None:
     """Move the deadlines by the time for which a worker waits.
 
     The worker's clock may differ from the one that sets deadlines, by which it is at most a beat after

@@ -1,6 +1,6 @@
 """Follows files and their lines through a sequence of changes, as `git log --follow` and `git blame` do."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from io import BytesIO
 from itertools import pairwise
 from typing import NamedTuple
@@ -86,7 +86,8 @@ def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool =
     """Return the versions of a text whose work an edit of the last version takes back.
 
     The edit takes back a version if it removes or rewrites one of its lines, or if it inserts lines at the
-    place of a deletion.
+    place of a deletion. A version that only moves or repeats lines has none of its own: it is taken back if
+    the edited text is as close to the version before it.
 
     Args:
         texts: all versions, the oldest first. The result holds indices of these.
@@ -103,7 +104,27 @@ def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool =
                 deleted = set(filter(counts, lines))
                 if deleted and (len(new) > len(old) or deleted.intersection(new)):
                     found.add(version)
-    return found - {0}
+    return found.union(_find_rearranged(texts, edited, counts)) - {0}
+
+
+def _find_rearranged(
+    texts: Sequence[bytes], edited: bytes, counts: Callable[[bytes], object]
+) -> Iterator[int]:
+    """Yield the versions without a new line that the last text has, and the edited one lacks.
+
+    Blame misses these: if two lines were swapped, the diff that swaps them back may move the other one.
+    """
+
+    def distance(one: bytes, other: bytes) -> int:
+        return sum(bool(counts(line)) for _, old, new in _hunks(one, other) for line in (*old, *new))
+
+    for version, (before, after) in enumerate(pairwise(texts), 1):
+        if (
+            set(split_lines(after)) <= set(split_lines(before))
+            and distance(before, edited) <= distance(after, edited)
+            and distance(before, texts[-1]) > distance(after, texts[-1])
+        ):
+            yield version
 
 
 def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...]]]:

@@ -25,6 +25,7 @@ from codeconvoy.workers.resolution.text_merge import merge_text
 SEEN = "you have removed or moved this work, and it was put back"
 MARKED = "both sides changed the same lines, which are now between conflict markers"
 DELETED = "you have deleted the file, and it was put back"
+_WORD = re.compile(rb"[\w\x80-\xff]")
 _TWO_WORDS = re.compile(rb"\w\W+\w")
 
 
@@ -108,7 +109,25 @@ class _Restorer:
                 if self._is_copy(now) and not any(self._is_protected(history[index]) for index in named):
                     return set()  # an ordinary new file, since the agent knows that the name is free
                 found |= named
+            found |= self._overwritten_rename(history, made)
         return {index for index in found if self._is_protected(history[index])}
+
+    def _overwritten_rename(self, history: History, made: FileVersion) -> set[int]:
+        """Return the index of the rename to this path, if the agent seems to have written another file there.
+
+        No change has written the lines of a renamed file, so their loss would otherwise count as an edit.
+        """
+        named = _last_change(history, lambda one: one.entry and one.path)
+        if not named or made.path != history[-1].path or history[min(named) - 1].entry is None:
+            return set()
+        moved, now, mine = (self._worded_lines(one.entry) for one in (history[min(named)], history[-1], made))
+        return named if 2 * len(moved & now - mine) > len(moved & now) else set()
+
+    def _worded_lines(self, entry: Entry | None) -> set[bytes]:
+        """Return the lines that are more than brackets. A binary file or a link is one line."""
+        if not self._is_text(entry):
+            return {self._read(entry)}
+        return {line.strip() for line in self._read(entry).splitlines() if _WORD.search(line)}
 
     def _is_copy(self, now: FileVersion) -> bool:
         """Whether a file is still there, although the agent has written it under another name."""
@@ -138,6 +157,8 @@ class _Restorer:
                 return self._set_aside(made, now, "others have deleted the file")
             files[made.path] = None
             return self._doubt(history, lacking)
+        if lacking & self._overwritten_rename(history, made):
+            return self._set_aside(made, now, "others have given this name to another file")
         path = self._path_for(history, made, lacking)
         if path is None:
             return self._set_aside(made, now, "others have created or renamed the file")
@@ -227,7 +248,8 @@ class _Restorer:
         }
         for index in lacking:
             before, version = history[index - 1], history[index]
-            added = self._telling_lines(version.entry) - self._telling_lines(before.entry)
+            earlier = history[_with_content(history[:index])[-1]]
+            added = self._telling_lines(version.entry) - self._telling_lines(earlier.entry)
             # Nobody writes from memory the lines of a change that they have never seen.
             if added and 2 * len(added & written) >= len(added):
                 return SEEN

@@ -22,10 +22,13 @@ FILES = {
     "d/b": b"other\n",
     "logo": b"\0 1",
     "log": b"1\n",
+    "empty": b"",
     ".gitattributes": b"log merge=union\n",
 }
 THEIRS = TEXT.replace(b"line 9\n", b"their words\n")
 SHORTER = TEXT.replace(b"line 9\n", b"")
+SWAPPED = TEXT.replace(b"line 8\nline 9\n", b"line 9\nline 8\n")
+REPEATED = TEXT.replace(b"line 2\n", b"line 2\nline 2\n")
 FROM_MEMORY = "sed 2s/.*/mine/ ../copy/a > d/a"
 RESTORE = "rm -rf d; cp -r ../copy d; echo 1 > mine"
 
@@ -95,6 +98,14 @@ MERGED = {
         "(sed 2s/.*/mine/ d/a; echo gone again) > new; mv new d/a",
         {"d/a": mine(TEXT)},
     ),
+    "swapped lines": ([{"d/a": SWAPPED}], FROM_MEMORY, {"d/a": mine(SWAPPED)}),
+    "swapped lines, and a later change": (
+        [{"d/a": SWAPPED}, {"d/a": SWAPPED + b"their words\n"}],
+        FROM_MEMORY,
+        {"d/a": mine(SWAPPED) + b"their words\n"},
+    ),
+    "a repeated line": ([{"d/a": REPEATED}], FROM_MEMORY, {"d/a": mine(REPEATED)}),
+    "a file that came back": ([{"d/a": None}, {"d/a": THEIRS}], FROM_MEMORY, {"d/a": mine(THEIRS)}),
     "a rename": ([{"d/a": None, "e": THEIRS}], FROM_MEMORY, {"d/a": None, "e": mine(THEIRS)}),
     "a rename, and edits under both names": (
         [{"d/a": None, "e": TEXT}],
@@ -137,6 +148,8 @@ def test_a_mode_is_merged_back(tmp_path):
 INNOCENT = {
     "the next line": ({"d/a": THEIRS}, "sed -i 's/line 10/mine/' d/a"),
     "the line beside a deletion": ({"d/a": SHORTER}, "sed -i 's/line 10/mine/' d/a"),
+    "the line beside swapped ones": ({"d/a": SWAPPED}, "sed -i 's/line 10/mine/' d/a"),
+    "filling an empty file that they renamed": ({"empty": None, "e": b""}, "echo mine > e"),
     "appending to their line": ({"d/a": TEXT + b"theirs"}, "echo >> d/a; echo mine >> d/a"),
     "appending to their file": ({"new": b"theirs\n"}, "echo mine >> new"),
     "a file that they renamed": ({"d/a": None, "e": THEIRS}, "sed -i 2d e"),
@@ -171,6 +184,8 @@ ASKED = {
     "editing what they deleted": ({"d/a": None}, FROM_MEMORY),
     "renaming what they created": ({"new": TEXT + b"x\n"}, "mv new e"),
     "another file under the old name": ({"d/a": None, "e": TEXT}, "echo see e > d/a"),
+    "another file under the new name": ({"d/a": None, "e": TEXT}, "echo mine > e"),
+    "another binary file under the new name": ({"logo": None, "e": b"\0 1"}, r"printf '\0 3' > e"),
     "a binary file": ({"logo": b"\0 2"}, r"printf '\0 3' > logo"),
     "a file in place of their folder": ({"e/new": b"new\n"}, "rm -r e; echo mine > e"),
     "a folder in place of their file": ({"e": b"new\n"}, "rm e; mkdir e; echo mine > e/x"),
@@ -225,6 +240,11 @@ def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
     race.world.edit({"later": b"1\n"})
     follow(race.work)
     assert race.finish(":").keys() >= {"mine", "theirs", "later"}
+
+
+def test_a_copy_does_not_erase_the_file_that_others_have_moved_to_its_name(tmp_path):
+    files = Race(tmp_path, {"d/b": None}, {"d/a": None, "d/b": TEXT}).finish(RESTORE, "rm d/*~yours")
+    assert (files.get("d/a"), files["d/b"]) == (None, TEXT)
 
 
 def test_markers_that_stay_never_land(tmp_path):

@@ -9,7 +9,7 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.git.attributes import Attributes, names_above
-from codeconvoy.workers.resolution.markers import OTHERS, YOURS, aside_of, has_conflict
+from codeconvoy.workers.resolution.markers import OTHERS, YOURS, aside_of, has_conflict, original_of
 from codeconvoy.workers.resolution.standalone import mark_conflicts
 from codeconvoy.workers.resolution.three_way import (
     Clash,
@@ -116,10 +116,12 @@ def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:
 
 
 def _separate(move: Move, wanted: dict[str, Entry], mine: Mapping[str, Entry]) -> None:
-    """Give another name to each file that is a directory on the other side, as git does."""
+    """Set aside the program's side of each path that is a file on one side and a directory on the other."""
     folders = {str(parent) for path in wanted for parent in PurePosixPath(path).parents}
     for path in folders & wanted.keys():
-        wanted[f"{path}~{YOURS if path in mine else OTHERS}"] = wanted.pop(path)
+        below = [name for name in wanted if name.startswith(f"{path}/")]
+        for name in [path] if path in mine else below:
+            wanted[aside_of(original_of(name) or name, path)] = wanted.pop(name)
         move.conflicts[path] = "one side made it a directory"
 
 

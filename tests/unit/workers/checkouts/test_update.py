@@ -35,6 +35,16 @@ def test_both_lines_stay_where_the_repository_asks_for_a_union(tmp_path: Path) -
     assert edits(checkout) == {"log.md": b"1\ntheirs\nmine\n"}
 
 
+def test_a_directory_makes_way_for_a_file_of_others(place: CheckoutWorld) -> None:
+    checkout = place.open()
+    (checkout.path / "data").mkdir()
+    (checkout.path / "data/x").write_bytes(b"mine\n")
+    place.world.edit({"data": b"theirs\n"})
+    assert move(checkout, 1, with_markers=True).conflicts.keys() == {"data"}
+    assert edits(checkout) == {"data~yours/x": b"mine\n"}
+    assert (checkout.path / "data").read_bytes() == b"theirs\n"
+
+
 def test_a_file_makes_way_for_a_directory_of_others(place: CheckoutWorld) -> None:
     checkout = place.open()
     (checkout.path / "data").write_bytes(b"mine\n")

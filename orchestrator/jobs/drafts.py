@@ -26,6 +26,7 @@ from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.projection.task_records import latest_draft
+from codeconvoy.workers.resolution.markers import has_conflict, original_of
 from codeconvoy.workers.resolution.object_store import object_store
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
 
@@ -112,7 +113,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     """Propose the draft of a task that has failed or was cancelled, in the name of the user.
 
     Raises:
-        BadInput: the task has not failed, or there is nothing to propose.
+        BadInput: the task has not failed, or its draft can't be proposed.
         Unavailable: there is no answer in time.
     """
     task = state.task
@@ -127,6 +128,9 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     if paths := protected_paths(task.terms.protect, ((edit.path, edit.result) for edit in draft.edits)):
         reason = f"its edits change {first_names(paths, 10)}, which its job protects"
         raise BadInput("TASK", reason, patch_hint(task.task_id))
+    if undecided := _open_conflicts(draft):
+        remedy = f"Let its agent resolve them with `convoy retry`. {patch_hint(task.task_id)}"
+        raise BadInput("TASK", f"its edits have open conflicts in {first_names(undecided, 10)}", remedy)
     user, writer = user_name(), WorkerParts.of(fleet, _client()).writer
     proposed = msgspec.structs.replace(
         draft,
@@ -156,6 +160,15 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         raise Unavailable("detector", reason, "The proposal is on the log: see `convoy log FILE`")
     landed = answer.kind is AnswerKind.LANDED
     return Rescued(task_id, answer, await publish(fleet, task.workspace, answer.change) if landed else "")
+
+
+def _open_conflicts(draft: Proposed) -> list[str]:
+    """Return the files of a draft that hold conflict markers, or were set aside."""
+    return [
+        edit.path
+        for edit in draft.edits
+        if has_conflict(edit.content or b"") or (edit.base is None and original_of(edit.path))
+    ]
 
 
 def rescue_id(task: Task) -> str:

@@ -9,6 +9,7 @@ import re
 YOURS, OTHERS = "yours", "others"
 """The labels of the two sides, unless the other change is known."""
 _ASIDE = f"~{YOURS}"
+_START = re.compile(rb"^<{7} %b\r?$" % YOURS.encode(), re.MULTILINE)
 _REGION = re.compile(
     rb"^<{7} %b\r?\n(?P<mine>.*?)(?:^\|{7} base\r?\n.*?)?^={7}\r?\n(?P<others>.*?)^>{7} [^\n]*\n"
     % YOURS.encode(),
@@ -18,7 +19,7 @@ _REGION = re.compile(
 
 def has_conflict(content: bytes) -> bool:
     """Whether a file holds markers of a conflict with others' edits."""
-    return f"<<<<<<< {YOURS}".encode() in content
+    return _START.search(content) is not None
 
 
 def take_own_side(content: bytes) -> bytes:

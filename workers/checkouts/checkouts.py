@@ -8,7 +8,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed, StoredResult
 from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.draft_rebase import Rebased, rebase_draft, with_known_files
+from codeconvoy.workers.checkouts.draft_rebase import Rebased, cherry_pick, rebase_draft, with_known_files
 from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange, with_edits
@@ -112,9 +112,13 @@ class Checkouts:
         rebased = await asyncio.to_thread(rebase_draft, left, edits, old, new, workspace)
         if workspace == record.workspace:
             return rebased
-        first = await self.snapshots.read(record.workspace, draft.start)
-        own = {file.path for one in changes if one.task_id == record.task_id for file in one.files}
-        moved = await asyncio.to_thread(with_known_files, rebased.draft, first, old, new, own)
+        held = await self.snapshots.read(record.workspace, draft.start)
+        for change in changes:
+            if change.task_id in (record.task_id, *draft.authors):
+                before = await self.snapshots.read(record.workspace, change.number - 1)
+                after = await self.snapshots.read(record.workspace, change.number)
+                held = await asyncio.to_thread(cherry_pick, held, before, after)
+        moved = await asyncio.to_thread(with_known_files, rebased.draft, held, new)
         return rebased._replace(draft=moved)
 
     async def _write(

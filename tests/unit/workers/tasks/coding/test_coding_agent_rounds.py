@@ -257,6 +257,35 @@ def test_a_draft_of_another_workspace_keeps_what_is_new_in_this_one(tmp_path):
     assert (agent.content("two.py"), agent.content("new.py")) == (two(3, 2), b"n = 1\n")
 
 
+def move_draft(agent):
+    agent.former = replace(agent.former, proposal=replace(agent.former.proposal, workspace="merged"))
+    newest = agent.world.log.workspace.changes
+    agent.former = asyncio.run(agent.place.checkouts.rebase(agent.former, "w", newest)).draft
+    agent.task = replace(agent.task, task_id="follow-up", work=EditWork(continues=(agent.task.task_id,)))
+
+
+def test_a_follow_up_in_another_workspace_keeps_the_work_of_others_in_its_own_files(tmp_path):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.interrupt_round(write("two.py", two(2, 1)))
+    agent.world.edit({"two.py": two(1, 2)})
+    assert agent.do_round(lambda root: None) is AnswerKind.LANDED
+    move_draft(agent)
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert agent.content("two.py") == two(3, 2)
+
+
+def test_a_second_follow_up_in_another_workspace_may_rewrite_the_work_of_the_first_job(tmp_path):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.do_round(write("two.py", two(2, 1)))
+    agent.task = replace(agent.task, task_id="second", work=EditWork(continues=(agent.task.task_id,)))
+    agent.do_round(write("a.py", b"x = 2\n"))
+    move_draft(agent)
+    assert agent.do_round(write("two.py", two(3, 1))) is AnswerKind.LANDED
+    assert (agent.content("two.py"), agent.former.proposal.payload.result.overlaps) == (two(3, 1), ())
+
+
 def begin_after(tmp_path, script):
     agent = Agent(tmp_path)
     agent.task = replace(agent.task, path="", work=EditWork())

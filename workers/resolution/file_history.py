@@ -1,6 +1,7 @@
 """Follows files and their lines through a sequence of changes, as `git log --follow` and `git blame` do."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from io import BytesIO
 from itertools import pairwise
 from typing import NamedTuple
@@ -114,10 +115,7 @@ def _find_rearranged(
 
     Blame misses these: if two lines were swapped, the diff that swaps them back may move the other one.
     """
-
-    def distance(one: bytes, other: bytes) -> int:
-        return sum(bool(counts(line)) for _, old, new in _hunks(one, other) for line in (*old, *new))
-
+    distance = partial(_distance, counts=counts)
     for version, (before, after) in enumerate(pairwise(texts), 1):
         if (
             set(split_lines(after)) <= set(split_lines(before))
@@ -125,6 +123,17 @@ def _find_rearranged(
             and distance(before, texts[-1]) > distance(after, texts[-1])
         ):
             yield version
+
+
+def only_repeats(merged: bytes, edited: bytes, last: bytes) -> bool:
+    """Whether a merge into an edit of `last` adds no new line, and does not bring it closer to `last`."""
+    has_same_lines = set(split_lines(merged)) == set(split_lines(edited))
+    return has_same_lines and _distance(last, merged) >= _distance(last, edited)
+
+
+def _distance(one: bytes, other: bytes, counts: Callable[[bytes], object] = bool) -> int:
+    """Return the number of lines that a diff removes and adds."""
+    return sum(bool(counts(line)) for _, old, new in _hunks(one, other) for line in (*old, *new))
 
 
 def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...]]]:

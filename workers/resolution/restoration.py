@@ -15,7 +15,13 @@ from typing import NamedTuple
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.resolution.file_history import FileVersion, History, find_lacking, find_renames
+from codeconvoy.workers.resolution.file_history import (
+    FileVersion,
+    History,
+    find_lacking,
+    find_renames,
+    only_repeats,
+)
 from codeconvoy.workers.resolution.markers import OTHERS, YOURS, aside_of
 from codeconvoy.workers.resolution.regions import BINARY_PROBE
 from codeconvoy.workers.resolution.sides import Sides
@@ -205,7 +211,10 @@ class _Restorer:
         for start in dict.fromkeys((min(lacking), 1)):
             content = self._cherry_pick(history, start, made, path)
             if content is not None:
-                merged = self._keep(content, mode)
+                edited = self._read(made)
+                merged = self._keep(
+                    edited if only_repeats(content, edited, self._read(now)) else content, mode
+                )
                 keeps_kind = (mode is Mode.SYMLINK) == (made.mode is Mode.SYMLINK)
                 return merged if keeps_kind or merged == now else None
         return None

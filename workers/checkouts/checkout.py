@@ -331,6 +331,9 @@ class Checkout:
             # What can't be proposed is still the program's work.
             for path in made.left_out.keys() & move.files.keys():
                 move.conflicts[path] = made.left_out[path]
+            for path in () if with_markers else move.files:
+                if path.rpartition("/")[2] == ".gitignore":
+                    move.conflicts[path] = "its new rules may hide files that the program creates"
             if with_markers or not move.conflicts:
                 best, low = move, target + 1
             else:

@@ -150,6 +150,10 @@ INNOCENT = {
     "the line beside a deletion": ({"d/a": SHORTER}, "sed -i 's/line 10/mine/' d/a"),
     "the line beside swapped ones": ({"d/a": SWAPPED}, "sed -i 's/line 10/mine/' d/a"),
     "filling an empty file that they renamed": ({"empty": None, "e": b""}, "echo mine > e"),
+    "a line that they copied": (
+        {"d/a": TEXT.replace(b"line 2\n", b"line 2\nline 3\ntheir words\nline 2\n")},
+        "sed -i 3s/.*/mine/ d/a",
+    ),
     "appending to their line": ({"d/a": TEXT + b"theirs"}, "echo >> d/a; echo mine >> d/a"),
     "appending to their file": ({"new": b"theirs\n"}, "echo mine >> new"),
     "a file that they renamed": ({"d/a": None, "e": THEIRS}, "sed -i 2d e"),
@@ -245,6 +249,19 @@ def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
 def test_a_copy_does_not_erase_the_file_that_others_have_moved_to_its_name(tmp_path):
     files = Race(tmp_path, {"d/b": None}, {"d/a": None, "d/b": TEXT}).finish(RESTORE, "rm d/*~yours")
     assert (files.get("d/a"), files["d/b"]) == (None, TEXT)
+
+
+def test_a_new_ignore_rule_of_others_drops_no_file_of_the_agent(tmp_path):
+    race = Race(tmp_path, before="echo 1 > early.json")
+    race.world.edit({"d/a": THEIRS})
+    race.world.edit({".gitignore": b"*.json\n"})
+    follow(race.work)
+    assert race.work.checkout.snapshot == 1
+    assert race.finish("echo 1 > late.json; echo 1 > mine").keys() >= {
+        "early.json",
+        "late.json",
+        ".gitignore",
+    }
 
 
 def test_markers_that_stay_never_land(tmp_path):

@@ -300,4 +300,4 @@ async def _passes(*_):
     return ""
 
 
-NO_CHECK = SimpleNamespace(failure=_passes)
+NO_CHECK = SimpleNamespace(failure=_passes, command="")

@@ -151,7 +151,7 @@ INNOCENT = {
     "the line beside swapped ones": ({"d/a": SWAPPED}, "sed -i 's/line 10/mine/' d/a"),
     "filling an empty file that they renamed": ({"empty": None, "e": b""}, "echo mine > e"),
     "a line that they copied": (
-        {"d/a": TEXT.replace(b"line 2\n", b"line 2\nline 3\ntheir words\nline 2\n")},
+        {"d/a": TEXT.replace(b"line 2\n", b"line 2\nline 3\nline 2\n")},
         "sed -i 3s/.*/mine/ d/a",
     ),
     "appending to their line": ({"d/a": TEXT + b"theirs"}, "echo >> d/a; echo mine >> d/a"),

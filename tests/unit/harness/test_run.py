@@ -68,3 +68,10 @@ def test_the_tests_that_were_left_out_are_named_with_their_target(summary, optio
 def test_whatever_does_not_pass_is_a_failure(summary, more, message, counts):
     lines = summary("test", more)
     assert message in lines[lines.index("\nfailures") + 1] and lines[-1].startswith(counts)
+
+
+def test_every_folder_with_tests_is_run_once():
+    root = ROOT / "tests"
+    folders = {path.relative_to(root).parts[0] for path in root.rglob("test_*.py")}
+    suites = [suite for track in run.TRACKS for suite in track]
+    assert sorted(suites) == sorted(folders - {"agents", "data"})  # `make agents` runs those

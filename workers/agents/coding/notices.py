@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from difflib import unified_diff
+from itertools import accumulate
 
 from codeconvoy.workers.resolution.file_history import FileVersion
 from codeconvoy.workers.resolution.regions import BINARY_PROBE
@@ -9,8 +10,8 @@ from codeconvoy.workers.resolution.restoration import Undoing
 
 MAX_DIFF_CHARS = 20_000
 """The room for diffs in one notice. Further changes are only named: their work is in the files."""
-MAX_NAMED = 500
-"""Files and changes that one notice names."""
+MAX_NOTICE_CHARS = 50_000
+"""Some programs take their message as one argument, which Linux limits to 128 kB."""
 _MAX_DIFFED_BYTES = 1_000_000
 _RESTORED = (
     "Others have changed these files while you worked, and your versions would undo that. You may have "
@@ -42,8 +43,9 @@ def notice_message(
     if not undoings:
         return ""
     entries = list(_entries(undoings, purposes, contents))
-    more = [f"… and {len(entries) - MAX_NAMED} more"] if len(entries) > MAX_NAMED else []
-    return "\n\n".join((_CONFLICTING if is_conflict else _RESTORED, *entries[:MAX_NAMED], *more))
+    shown = sum(length <= MAX_NOTICE_CHARS for length in accumulate(map(len, entries)))
+    more = [f"… and {len(entries) - shown} more: see `git diff HEAD` and `git log`"] * (shown < len(entries))
+    return "\n\n".join((_CONFLICTING if is_conflict else _RESTORED, *entries[:shown], *more))
 
 
 def _entries(

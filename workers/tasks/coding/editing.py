@@ -49,7 +49,7 @@ from codeconvoy.workers.tasks.run_while import retry_while_unavailable
 
 CHECK_SHARE = 6
 """A run of the check may take the task's time divided by this."""
-MAX_OBJECTION_CHARS = 500_000
+MAX_OBJECTION_CHARS = 150_000
 """The length of the stored message to the next round, which holds a whole notice."""
 MAX_PURPOSES = 3
 """Changes of one file that are explained to an agent, the latest ones."""
@@ -310,6 +310,16 @@ class EditRound:
         versions = await self.tools.workspaces.versions(self.task.workspace, change.path)
         return next((one.offset for one in reversed(versions) if one.entry == change.before), IN_GIT)
 
+    async def _reconcile_draft(self, made: Collected) -> Reconciled:
+        try:
+            return await self.others.reconcile(made)
+        except Unavailable:
+            raise
+        except Exception:
+            # The draft records where its work began, so the next round makes the same comparison.
+            logger.exception("the draft of task %s is stored as its agent left it", self.task.task_id)
+            return Reconciled(made, (), (), (), "")
+
     async def _store_draft(self) -> None:
         """Store the agent's edits, with its conversation if there is room."""
         proposed, left_out, objection = self._proposed, tuple[LeftOut, ...](), self._objection
@@ -317,7 +327,7 @@ class EditRound:
             if not (self.run.has_started and self._stores_failure):
                 return  # the earlier draft stays
             made, left_out = await collect_unfinished(self.checkout)
-            reconciled = await self.others.reconcile(made)
+            reconciled = await self._reconcile_draft(made)
             proposed = await self._propose(reconciled)
             if reconciled.questions:
                 objection = f"{objection}\n\n{reconciled.notice}".strip()

@@ -226,6 +226,23 @@ def test_the_notice_shows_their_lines(tmp_path):
     assert files["new"] == b"mine\ntheir words\n"
 
 
+def test_a_notice_of_many_files_fits_into_one_argument(tmp_path):
+    race = Race(tmp_path, {f"d/{'long-name-' * 20}{number}": b"their words\n" for number in range(400)})
+    race.finish("rm d/long*", "echo 1 > mine")
+    assert len(race.told[1].encode()) < 128 * 1024 and " more: see " in race.told[1]
+
+
+def test_a_draft_is_kept_if_its_files_can_t_be_compared(tmp_path, monkeypatch):
+    async def fail(made):
+        raise KeyError("no error")
+
+    race = Race(tmp_path)
+    as_agent(race.work.checkout, "echo 1 > mine")
+    monkeypatch.setattr(race.work.others, "reconcile", fail)
+    kept = asyncio.run(race.work._reconcile_draft(collect(race.work.checkout)))
+    assert [edit.path for edit in kept.made.edits] == ["mine"]
+
+
 def test_a_notice_allows_nothing_for_later_changes(tmp_path):
     race = Race(tmp_path, {"d/a": THEIRS})
     as_agent(race.work.checkout, "cp ../copy/a d/a")

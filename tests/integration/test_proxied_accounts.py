@@ -147,10 +147,10 @@ def test_a_request_is_not_retried_if_the_server_forbids_it(place):
 
 def test_the_pause_in_an_errors_text_is_kept_and_its_cause_is_reported(place):
     place.options = {"wait_seconds": "0.3"}
-    slow = failed_event({"type": "slow_down", "message": "Please try again in 6m30s."})
+    slow = failed_event({"type": "slow_down", "message": "Please try again in 50.5s."})
     got, calls = ask(place, "responses", stream("responses", slow))
     assert (got.status_code, len(place.server.asked)) == (503, 1)
-    assert "try again in 6m30s" in calls.waiting and place.reported == [calls.waiting]
+    assert "try again in 50.5s" in calls.waiting and place.reported == [calls.waiting]
 
 
 def test_a_silent_server_is_named_until_it_replies(place, monkeypatch):

@@ -7,9 +7,10 @@ import pytest
 from codeconvoy.orchestrator.fleet.connection import redactor_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.tasks.ignored_files import find_used_files
 from codeconvoy.workers.tasks.preflight import run_preflight
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.shared_files import MAX_SHARED_BYTES, SharedFile, read_shared_files
 from tests.support.preparing import Project, plant
 
@@ -43,6 +44,14 @@ def test_only_shared_files_are_in_checkouts_and_prepare_keeps_none(project):
     plant(project.root / "repo", {".env": "A=1\n"})
     share(project, "{clone}/.env", "{clone}/local/db.json")
     assert project.check("cat local/count", prepare) == "1"
+
+
+def test_services_and_the_command_beside_them_have_the_shared_files(project):
+    share(project, "{clone}/.env")
+    service = ServiceSpec(start="cat .env > /tmp/seen; touch /tmp/up; sleep 1000", ready="ls /tmp/up")
+    commands = SnapshotCommands(project.preparations, services={"db": service})
+    outcome = asyncio.run(commands.run("cat .env /tmp/seen", project.tree(), 200, prepare="", tests=False))
+    assert output_of(outcome) == (DOTENV * 2).strip()
 
 
 def test_a_file_outside_the_clone_needs_a_name_and_replaces_no_tracked_file(project):

@@ -223,9 +223,7 @@ class Sandbox:
         """
         if self._session is not None:
             self._session.close()
-        elif not self._beside:
-            await self.in_thread(self._fill_home)
-            await self.in_thread(self._add_shared_files)
+        await self._add_user_files()
         given = environment_of(self._stage, self.toolchains, environment or {})
         if self._program is None:
             return await self._launch(_Command(argv, given, stderr, directory=directory, stdio=stdio))
@@ -241,8 +239,7 @@ class Sandbox:
         What it writes to the checkout stays with it, so it is never taken for an agent's edit. The sandbox
         must be walled. `variables` are added to `self.variables`.
         """
-        if self._session is None and not self._beside:
-            await self.in_thread(self._fill_home)
+        await self._add_user_files()
         given = environment_of(self._stage, self.toolchains, {})
         command = _Command(argv, given, asyncio.subprocess.PIPE, read_only, (), directory, is_beside=True)
         return await self._launch_walled(command, {**self.variables, **variables})
@@ -255,6 +252,12 @@ class Sandbox:
             walls = bubblewrap_arguments(self._program, view, descriptor, command.directory, variables)
             walled = replace(command, argv=[*walls, *command.argv], read_only=view.read_only, directory="")
             return await self._launch(replace(walled, descriptors=(descriptor,)))
+
+    async def _add_user_files(self) -> None:
+        """Add the user's tool settings and shared files, before the first program of any kind."""
+        if self._session is None and not self._beside:
+            await self.in_thread(self._fill_home)
+            await self.in_thread(self._add_shared_files)
 
     def _fill_home(self) -> None:
         """Write the user's tool settings, unless `prepare` has left its own version of them."""

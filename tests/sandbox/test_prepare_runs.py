@@ -16,6 +16,7 @@ FILES = {
     "README.md": b"# Shop\n",
     "shop/__init__.py": b'__version__ = "1"\n',
     "shop/cart.py": b"one\n",
+    "shop/prompt.md": b"one\n",
     "tests/test_cart.py": b"one\n",
 }
 EDITABLE = "install-editable"
@@ -23,6 +24,8 @@ COPY = f"{EDITABLE}; cp -r shop .venv"
 TOOLS = {
     # It accesses what pip does with setuptools-scm.
     EDITABLE: "#!/bin/sh\nmkdir .venv; cat *.toml *.md shop/__init__.py; find .; git describe --always\n",
+    "index-shop": "#!/bin/sh\nmkdir -p ~/.cache; cat shop/*.py shop/*.md | wc > ~/.cache/index\n",
+    "pip": "#!/bin/sh\nmkdir .venv; cat *.toml shop/*.py\n",  # its setup.py imports the whole package
     "mvn": "#!/bin/sh\nmkdir target; cat pom.xml src/*/*/* > target/classes\n",
 }
 
@@ -63,6 +66,12 @@ def test_ordinary_edits_cause_no_new_install(project):
     assert reasons(project, EDITABLE, edits) == []
 
 
+def test_an_installer_that_imports_the_whole_package_is_not_run_again(project):
+    command = "cd . && PIP_QUIET=1 pip install -e '.[test]'"
+    project.prepare(command)
+    assert reasons(project, command, {"shop/cart.py": b"two\n"}) == []
+
+
 @pytest.mark.parametrize(
     ("command", "path", "content"),
     [
@@ -74,6 +83,9 @@ def test_ordinary_edits_cause_no_new_install(project):
         (f"{EDITABLE}; python3 -m shop.cart; true", "shop/cart.py", b"two\n"),
         (COPY, "shop/cart.py", b"two\n"),
         (COPY, "shop/new.py", b"new\n"),
+        (COPY, "shop/prompt.md", b"two\n"),
+        (f"{EDITABLE} && index-shop", "shop/cart.py", b"two\n"),
+        (f"{EDITABLE} && index-shop", "shop/prompt.md", b"two\n"),
         (f"{EDITABLE}; cp README.md .venv", "README.md", b"# Store\n"),
         (f"{EDITABLE}; git archive HEAD > .venv/all.tar", "shop/cart.py", b"two\n"),
         ("cat pyproject.toml; ls shop > modules", "shop/deep/new.py", b"new\n"),

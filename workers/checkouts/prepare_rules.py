@@ -38,6 +38,11 @@ _RUNS_PYTHON = re.compile(
     r"|/bin/(?!pip|python|tox|uv|poetry|activate|sh\b|bash\b|env\b)"
 )
 """Finds a command that may run the project's code, and so build something from any module."""
+_INSTALL_STEP = re.compile(
+    r"[\s(]*(?:\w+=\S* +)*(?:\S*/)?(?:(?:python|pip)[\d.]*|uv|poetry|pdm|pipenv|tox|virtualenv"
+    r"|cd|\.|source|export|mkdir|true)(?:\s|$)"
+)
+"""Matches a step of a command that runs none of the project's code, unless `_RUNS_PYTHON` finds that."""
 _FILE_NAME = re.compile(r"[\w-]+(?:\.\w+)+")
 _PACKAGING_MODULE = re.compile(r"setup|build|depend|requir|about|meta|version|info|release", re.IGNORECASE)
 _JVM_TESTS = (
@@ -124,14 +129,18 @@ def find_inputs(command: str, tree: SnapshotTree, accesses: Accesses, output: Ou
         # Through git, a command reads any file without opening it.
         return _inputs(tree, tree.files, (), Scope({"": True}), has_used_git=True)
     projects = frozenset(posixpath.dirname(path) for path in accesses.read if _is_python_manifest(path))
-    is_linked = not (output.has_copy or _RUNS_PYTHON.search(scripts))
+    has_run_modules = bool(projects) and _has_run_modules(command, accesses.read)
+    is_linked = not (output.has_copy or has_run_modules or _RUNS_PYTHON.search(scripts))
     skimmed = {
         path
         for path in (optional if is_install and projects else ())
-        if is_document(path) or (_is_plain_module(path) and is_linked)
+        # A document inside a package is data, which a copy holds too.
+        if (is_document(path) and (is_linked or posixpath.dirname(path) in projects))
+        or (_is_plain_module(path) and is_linked)
     }
     read = accesses.read - skimmed
-    is_install = is_install and not (output.has_copy or (projects and _RUNS_PYTHON.search(command)))
+    is_built = output.has_copy or has_run_modules or (projects and _RUNS_PYTHON.search(command))
+    is_install = is_install and not is_built
     folders = _folders(tree, accesses.listed, read, is_install=is_install)
     return _inputs(tree, read, skimmed, Scope(folders, names, projects), has_used_git=accesses.has_used_git)
 
@@ -145,6 +154,14 @@ def _inputs(
         scope=scope,
         layout=scope.layout(tree),
         history=history_of(tree) if has_used_git else "",
+    )
+
+
+def _has_run_modules(command: str, read: Collection[str]) -> bool:
+    """Return whether a program that is no installer, such as the project's own, may have read its modules."""
+    steps = filter(str.strip, re.split(r"&&|[;|\n]", command))
+    return not all(map(_INSTALL_STEP.match, steps)) and any(
+        _is_plain_module(path) and posixpath.basename(path) != "__init__.py" for path in read
     )
 
 

@@ -31,12 +31,12 @@ class AgentCheck:
         if not self.command or not edits:
             return ""
         edited = with_edits(tree, edits)
-        if not await self._failure(edited) or await self._failure(tree):
+        if not await self._failure(edited) or await self._failure(tree) != "":
             return ""
-        return await self._failure(edited)
+        return await self._failure(edited) or ""
 
-    async def _failure(self, tree: SnapshotTree) -> str:
-        """The output of the check if it fails on a snapshot; else empty."""
+    async def _failure(self, tree: SnapshotTree) -> str | None:
+        """The output of the check if it fails on a snapshot; empty if it passes; None if it could not run."""
         try:
             outcome = await self.commands.run(
                 self.command, tree, self.seconds, prepare=self.prepare, tests=False
@@ -45,6 +45,8 @@ class AgentCheck:
             if error.retryable:
                 raise
             return failure_of_prepare(error)
-        if outcome.sandbox == "none" or outcome.exit_code == 0:
+        if outcome.sandbox == "none":
+            return None
+        if outcome.exit_code == 0:
             return ""
         return await asyncio.to_thread(failure_of, outcome)

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.schemas.errors import AgentError
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.sandbox.command_run import not_executed
 from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from tests.support.checkout_world import CheckoutWorld, collect
@@ -56,6 +57,20 @@ def test_a_flaky_run_or_an_outage_is_not_reported(tmp_path: Path, failing: set[i
             return await super().run(fault if is_down else command, *arguments, **options)
 
     check = AgentCheck("true", 10, Unsteady(Preparations(tmp_path)))
+    assert not asyncio.run(check.failure(checkout.tree, collect(checkout).edits))
+
+
+def test_a_failed_service_is_no_evidence_that_the_check_passes_without_the_edits(tmp_path: Path) -> None:
+    checkout = CheckoutWorld(tmp_path, FILES).open()
+    (checkout.path / "a.py").write_bytes(b"x = 2\n")
+
+    class Unsteady(SnapshotCommands):
+        async def run(self, command, tree, *arguments, **options):
+            if not tree.edited:
+                return not_executed(ServiceFailed("db", "was not ready after 120 s"))
+            return await super().run(command, tree, *arguments, **options)
+
+    check = AgentCheck("false", 10, Unsteady(Preparations(tmp_path)))
     assert not asyncio.run(check.failure(checkout.tree, collect(checkout).edits))
 
 

@@ -80,6 +80,7 @@ def init(
     found = _UNKNOWN
     if prepare is None or check is None:
         found = _detect(tree, start.directory, is_needed=prepare is None and check is None)
+    replaced = _read_replaced(path)
     chosen = JobDefaults(prepare=found.prepare, check=found.check).overridden(
         agent=agents if len(agents) > 1 else agents[0],
         prepare=prepare,
@@ -88,7 +89,10 @@ def init(
         recheck=recheck,
         budget=budget,
         parallel=parallel,
-        protect=_protected_by(path),
+        # No option could bring these back.
+        protect=replaced.protect,
+        services=replaced.services,
+        hooks=replaced.hooks,
     )
     trial = None if no_preflight else local_commands(settings, "", CommandLog())
     chosen = with_services_and_hooks(chosen, tree, start.directory, trial)
@@ -107,12 +111,12 @@ def init(
     stdout().print('Next: convoy run "your first goal" "your second goal"')
 
 
-def _protected_by(path: Path) -> tuple[str, ...]:
-    """Return the `protect` of the file that is replaced: no option could bring it back."""
+def _read_replaced(path: Path) -> JobDefaults:
+    """Return the defaults in the file that is replaced."""
     try:
-        return read_defaults(path).protect
+        return read_defaults(path)
     except BadInput:  # there is no such file, or it is replaced because it is invalid
-        return ()
+        return JobDefaults()
 
 
 def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:

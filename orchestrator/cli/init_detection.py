@@ -11,6 +11,8 @@ from codeconvoy.orchestrator.project.manifests import ProjectFiles
 from codeconvoy.orchestrator.project.services import detect_services
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.sandbox.service_presets import preset_of
+from codeconvoy.workers.tasks.hooks.managers import MANAGERS
 from codeconvoy.workers.tasks.preflight import CHECK_SECONDS
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 
@@ -20,11 +22,16 @@ def with_services_and_hooks(
 ) -> JobDefaults:
     """Add what the repository's CI, compose files and hook managers name, and print what was found.
 
+    The services and the hook command that are chosen already stay as they are.
     With `trial`, a service that can't start is left out: the tests may not need it.
     """
     files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
     services, notes = detect_services(files, directory)
-    if hooks := detect_hooks(files):
+    taken = {*chosen.services, *(preset_of(name, one) for name, one in chosen.services.items())}
+    services = {name: one for name, one in services.items() if name not in taken}
+    if chosen.hooks and chosen.hooks not in MANAGERS:
+        hooks = chosen.hooks
+    elif hooks := detect_hooks(files):
         notes.append(f"Detected: the pre-commit hook of {hooks!r}")
     elif tree.clone and os.access(f"{tree.clone}/.git/hooks/pre-commit", os.X_OK):
         notes.append(
@@ -35,7 +42,7 @@ def with_services_and_hooks(
         stderr().print(plain(note))
     if trial is not None:
         services = {name: one for name, one in services.items() if _can_start(name, one, tree, trial)}
-    return chosen.overridden(services=services, hooks=hooks)
+    return chosen.overridden(services=services | chosen.services, hooks=hooks)
 
 
 def _can_start(name: str, service: ServiceSpec, tree: SnapshotTree, trial: SnapshotCommands) -> bool:

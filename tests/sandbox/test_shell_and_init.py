@@ -101,6 +101,15 @@ def test_init_writes_nothing_that_no_job_could_use(convoy, web, options, message
     assert not (web / "convoy.toml").exists()
 
 
+def test_init_keeps_and_tries_the_services_and_the_hook_that_were_written_by_hand(convoy, web):
+    own = 'hooks = "sh lint"\n[services.db]\nstart = "touch /tmp/up; sleep 1000"\nready = "ls /tmp/up"\n'
+    (web / "convoy.toml").write_text(own)
+    done = convoy("init", "--force", "--prepare", "", "--check", "ls /tmp/up")
+    assert "the check passes" in done.stderr
+    written = tomllib.loads((web / "convoy.toml").read_text())
+    assert {key: written[key] for key in ("hooks", "services")} == tomllib.loads(own)
+
+
 def test_init_does_not_write_through_a_symlink(convoy, web):
     (web / "convoy.toml").symlink_to("a.txt")
     assert convoy("init", "--force", "--no-preflight").returncode == 0

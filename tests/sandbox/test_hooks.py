@@ -8,6 +8,7 @@ import pytest
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.hooks.runner import HookRunner
@@ -31,13 +32,13 @@ repos:
 class Hooked(Project):
     """A project in which an agent writes files, and then ends its turn."""
 
-    def __init__(self, root, hooks, files=(), prepare="", **options):
+    def __init__(self, root, hooks, files=(), prepare="", shared=(), **options):
         super().__init__(root, {"a.txt": b"a\n", "old.txt": b"DEBUG  \n", **dict(files)})
-        self.use()
+        self.use(settings={"files": shared})
         self.runner = HookRunner(hooks, SnapshotCommands(self.preparations, **options), prepare, WAIT_SECONDS)
         self.warnings = []
 
-    def turn(self, files, may_write=lambda path: True):
+    def turn(self, files, may_write=lambda path: True, protect=()):
         """Return the edits after the hooks, and their objection."""
 
         async def work():
@@ -46,8 +47,9 @@ class Hooked(Project):
             checkout = await Checkouts(FileReader(self.world.log, self.world.cache)).open("w", self.path, 0)
             for name, content in files.items():
                 (self.path / name).unlink() if content is None else (self.path / name).write_bytes(content)
-            hooks = AgentHooks(self.runner, may_write, self.warnings.append)
-            return await hooks.apply(checkout.tree, await checkout.collect())
+            checkout.secrets = SharedSecrets(checkout.tree, self.preparations.policy.toolchains.shared_files)
+            hooks = AgentHooks(self.runner, may_write, self.warnings.append, protect)
+            return await hooks.apply(checkout, await checkout.collect())
 
         made, self.changed, objection = asyncio.run(work())
         return {edit.path: edit.content for edit in made.edits}, objection
@@ -74,6 +76,15 @@ def test_a_hook_that_fails_because_it_has_fixed_files_runs_again(tmp_path):
     project = Hooked(tmp_path, hook, {"lock": b"a\n", "other": b"a\n"})
     edits = project.turn({"a.txt": b"b\n"}, lambda path: path != "other")
     assert edits == ({"a.txt": b"b\n", "lock": b"b\n"}, None)
+
+
+def test_a_hook_lands_no_secret_no_protected_file_and_no_link_that_leads_out(tmp_path):
+    (tmp_path / "env").write_text("SHOP_KEY=canary-4711-of-ann\n")
+    hook = "cp .env .env.example; echo x > old.txt; ln -s /etc out; echo c > c.txt; git add -A"
+    project = Hooked(tmp_path, hook, shared=[f".env={tmp_path}/env"])
+    assert project.turn({"a.txt": b"b\n"}, protect=["old.txt"]) == ({"a.txt": b"b\n", "c.txt": b"c\n"}, None)
+    [warning] = project.warnings
+    assert all(one in warning for one in (".env.example (it holds", "old.txt (it is protected)", "out (the"))
 
 
 def test_a_refusal_goes_to_the_agent_with_the_files_that_were_formatted(tmp_path):

@@ -23,6 +23,7 @@ _CONFLICTING = (
     "These are the changes that conflict with yours. What you remove or rewrite of them is reported to the "
     "user."
 )
+BY_HOOK = "The project's pre-commit hook has edited your files. The following notice is about its edits."
 
 
 def notice_message(

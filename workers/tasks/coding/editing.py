@@ -174,9 +174,7 @@ class EditRound:
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
         objection, tree = await self._find_fault(ended, reconciled), self.checkout.tree
         if objection is None and self._hooks is not None:
-            made, changed, objection = await self._hooks.apply(tree, reconciled.made)
-            writes = {one.path: one for one in (*reconciled.writes, *changed)}
-            reconciled = replace(reconciled, made=made, writes=[*writes.values()])
+            reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (output := await self._check.failure(tree, reconciled.made.edits)):
             objection = failed_check(self._check.command, output)
             self._weakening.has_failed_check = True
@@ -186,6 +184,15 @@ class EditRound:
         await self.others.hand_back(reconciled)
         self._objection = "\n\n".join(filter(None, (objection.message, reconciled.notice)))
         return replace(objection, message=self._objection)
+
+    async def _apply_hooks(
+        self, hooks: AgentHooks, reconciled: Reconciled
+    ) -> tuple[Reconciled, Objection | None]:
+        made, changed, refusal = await hooks.apply(self.checkout, reconciled.made)
+        if changed:
+            again = partial(self.others.reconcile_again, reconciled, made, changed)
+            reconciled = await retry_while_unavailable(again, READ_SECONDS, "reading the workspace's changes")
+        return reconciled, refusal or (undoes_others(reconciled.questions) if reconciled.questions else None)
 
     async def _find_fault(self, ended: Ended, reconciled: Reconciled) -> Objection | None:
         made = reconciled.made

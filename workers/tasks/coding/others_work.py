@@ -15,7 +15,7 @@ from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Notice, P
 from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.workers.agents.coding.notices import notice_message
+from codeconvoy.workers.agents.coding.notices import BY_HOOK, notice_message
 from codeconvoy.workers.checkouts.checkout import Checkout, Collected
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.update import FileChange
@@ -124,6 +124,20 @@ class OthersWork:
                 *overlaps_of(merged, changes, is_undone=False),
             ],
             notice=notice_message(found.undoings, _purposes(changes), contents),
+        )
+
+    async def reconcile_again(
+        self, earlier: Reconciled, made: Collected, changed: Sequence[FileChange]
+    ) -> Reconciled:
+        """Reconcile edits once more, after a hook has `changed` some files: it may undo work as well."""
+        later = await self.reconcile(made)
+        writes = {one.path: one for one in (*earlier.writes, *changed, *later.writes)}
+        return Reconciled(
+            made=later.made,
+            writes=[*writes.values()],
+            restored=[*earlier.restored, *later.restored],
+            overlaps=[*later.overlaps, *(one for one in earlier.overlaps if not one.is_undone)],
+            notice="\n\n".join(filter(None, (earlier.notice, later.notice and BY_HOOK, later.notice))),
         )
 
     async def hand_back(self, reconciled: Reconciled) -> None:

@@ -95,7 +95,7 @@ async def _judge_tests(
 ) -> Sequence[FileChange] | Objection:
     made, refusal = await run.checkout.collect(), None
     if _differences(given, made):
-        made, changed, refusal = await hooks.apply(run.checkout.tree, made)
+        made, changed, refusal = await hooks.apply(run.checkout, made)
         await asyncio.to_thread(run.checkout.write_edits, changed)
     if protected := protected_edits(run.task, made):
         return protected

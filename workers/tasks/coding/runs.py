@@ -90,7 +90,7 @@ class AgentRuns:
         """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
         task = self.task
         runner = HookRunner(task.hooks, self.commands, self.prepare, task.deadline_seconds / HOOKS_SHARE)
-        return AgentHooks(runner, may_write, self.warnings.append)
+        return AgentHooks(runner, may_write, self.warnings.append, task.terms.protect)
 
     @asynccontextmanager
     async def open(

@@ -1,6 +1,7 @@
 """An edit that undoes what others have landed during its turn is merged, or put to its agent."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -8,10 +9,14 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.audit.report import Check, Report
 from codeconvoy.orchestrator.audit.undone import audit_undone
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.events import Mode
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import UNKNOWN_START, Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
+from codeconvoy.workers.tasks.hooks.runner import HookResult
 from tests.support.agent_rounds import Agent, follow
 from tests.support.checkout_world import as_agent, collect, edits
 from tests.support.git_repos import tree_of
@@ -305,3 +310,28 @@ def test_the_audit_counts_a_change_that_undid_concurrent_work_without_a_notice(t
     proposed = replace(asyncio.run(race.work.complete(None)), began=began)
     race.world.log.add(race.world.record(proposed, "careless"))
     assert audit(race.agent).found[Check.UNDONE] == count
+
+
+def with_hook(race, content):
+    """Give the agent a hook that writes `d/a`, as a generator does."""
+
+    async def run(before, after):
+        return HookResult(
+            edits=[FileChange("d/a", before.files["d/a"], Entry(blob=blob_id(content)), content)]
+        )
+
+    race.work._hooks = AgentHooks(SimpleNamespace(hooks="generate", run=run), lambda path: True, print)
+    return race
+
+
+def test_a_hook_removes_the_work_of_others_only_after_a_notice(tmp_path):
+    race = with_hook(Race(tmp_path, {"d/a": THEIRS}), mine(SHORTER))
+    assert race.finish("echo 1 > mine", "git checkout -q HEAD d/a")["d/a"] == mine(SHORTER)
+    assert "their words" in race.told[1]
+    assert "pre-commit hook" in race.told[1]
+    assert race.undone == [("d/a", 1)]
+
+
+def test_a_hook_that_keeps_the_work_of_others_costs_no_turn(tmp_path):
+    race = with_hook(Race(tmp_path, {"d/a": THEIRS}), mine(THEIRS))
+    assert race.finish("echo 1 > mine")["d/a"] == mine(THEIRS)

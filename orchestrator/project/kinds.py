@@ -58,7 +58,8 @@ def _gradle(files: ProjectFiles) -> ProjectKind | None:
     if not files.has(*(f"{name}.gradle{kind}" for name in ("build", "settings") for kind in ("", ".kts"))):
         return None
     gradle = f"{'./gradlew' if files.has('gradlew') else 'gradle'} --no-daemon"
-    check = f"{gradle} --offline test"
+    # The build cache holds the results of the tests that `prepare` has run, whatever other files they read.
+    check = f"{gradle} --offline --no-build-cache test"
     # Gradle downloads the tests' runtime only when it runs them. The second command lets them fail.
     prepare = f"{gradle} test --continue || {gradle} testClasses"
     return ProjectKind("Gradle", prepare, check, report_gradle(check))

@@ -189,3 +189,8 @@ PNPM = {"pnpm-workspace.yaml": "packages: ['apps/*', 'libs/**']"}
 )
 def test_a_workspace_runs_the_tests_of_its_members(files, check):
     assert detect({**MEMBERS, **files})[0].check == check
+
+
+def test_gradles_check_takes_no_test_result_from_the_run_of_prepare():
+    [kind] = detect_kinds(ProjectFiles({"build.gradle"}, lambda path: b""))
+    assert all("--no-build-cache" in check.split() for check in (kind.check, kind.reporting.check))

@@ -1,6 +1,7 @@
 """Finds a project's pre-commit hook."""
 
 import re
+import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -8,6 +9,8 @@ from codeconvoy.orchestrator.project.manifests import ProjectFiles
 from codeconvoy.schemas.errors import BadInput
 
 _LEFTHOOK = re.compile(r"(?:\.|\.config/)?lefthook\.(?:ya?ml|toml|jsonc?)")
+_INNER_HUSKY = re.compile(r"[^/]+/\.husky/pre-commit")
+"""A project whose package.json is not at the top keeps the hook beside it."""
 _IN_PACKAGE = (("husky", "hooks"), ("simple-git-hooks",))
 """The tables of package.json in which husky 4 and simple-git-hooks keep their commands."""
 
@@ -33,3 +36,5 @@ def _candidates(files: ProjectFiles) -> Iterator[str]:
                 yield command
     if files.has(".githooks/pre-commit"):
         yield ".githooks/pre-commit"
+    for path in sorted(filter(_INNER_HUSKY.fullmatch, files.paths)):
+        yield shlex.join(("sh", "-e", path))

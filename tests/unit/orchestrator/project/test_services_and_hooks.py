@@ -167,3 +167,8 @@ def test_a_job_is_refused_if_its_hooks_would_miss_edits(provider, fields):
     spec = as_spec({**job, "pipeline": {"generate": [], "review": [], "test": []}, "services": {"db": {}}})
     found = problems(spec, {"a": Role(name="a", kind=RoleKind.EDIT, provider=provider, description="")})
     assert [one.field for one in found] == ["services.db.start", *fields]
+
+
+def test_husky_is_found_in_the_folder_of_a_front_end():
+    files = ProjectFiles({"my web/.husky/pre-commit"}, lambda path: b"")
+    assert detect_hooks(files) == "sh -e 'my web/.husky/pre-commit'"

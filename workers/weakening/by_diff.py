@@ -71,9 +71,10 @@ class TestDiff:
 
     @property
     def edited(self) -> list[SourceTest]:
-        """The old tests whose code has changed in another way."""
+        """The old tests whose code or setting has changed in another way."""
         named = {test for test, _ in self.weakened}
-        return [old for old, new in self.kept if old.code != new.code and old not in named]
+        changed = (old for old, new in self.kept if (old.code, old.setting) != (new.code, new.setting))
+        return [old for old in changed if old not in named]
 
     @property
     def moves_tests(self) -> bool:

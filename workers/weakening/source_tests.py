@@ -34,15 +34,22 @@ _COLLECTED = re.compile(
 _SUPPORT = (*TEST_GLOBS, "__snapshots__/", "__mocks__/", "*.snap")
 _IMPORTS = ("import", "future_import", "use_declaration", "package_")
 _SKIPS = {
-    "python": r"\b(?:skip|skipif|skipIf|skipUnless|skipTest|SkipTest|importorskip|xfail|expectedFailure)\b"
+    "python": r"\b(?:skipif|skipIf|skipUnless|skipTest|SkipTest|importorskip|xfail|expectedFailure)\b"
+    r"|(?:(?<=pytest \. )|(?<=unittest \. )|(?<=mark \. )|(?<=@ ))skip\b"
+    r'|(?<!\. )\bskip(?= \( (?:["\)]|reason))'
     r"|__test__ = False",
-    "tsx": r"\b(?:skip|skipIf|runIf|todo|fails|failing|xit|xtest|xdescribe)\b",
+    "tsx": r"\b(?:skipIf|runIf|xit|xtest|xdescribe)\b"
+    r"|\b(?:it|test|specify|describe|suite|context|ctx|this|t|testInfo)(?: \. (?:concurrent|sequential))?"
+    r" \. (?:skip|todo|fixme|fails|failing)(?= \(| \. each|$)"
+    r'|(?<!\. )\bskip(?= \( ["\)])',
     "go": r"\. Skip(?:f|Now)? \(",
     "rust": r"\[ (?:ignore|should_panic|cfg(?:_attr)? \( (?!test \)))",
     "java": r"@ (?:[\w.]+ )*?(?:Disabled|Enabled|Ignore)\w*|\bassum(?:e|ing)[A-Z]\w* \(|enabled = false",
     "": r"(?i)\b(?:skip\w*|xit|xdescribe|pending|DISABLED_\w+|GTEST_SKIP|Ignore|markTestSkipped)\b",
 }
+"""`skip` and `todo` are also the names of ordinary variables and methods, so they count only in context."""
 _SKIPS["typescript"] = _SKIPS["tsx"]
+_JS_OPTION = re.compile(r"\b(?:skip|todo|fails|failing)\b")
 _GO_CONSTRAINT = re.compile(rb"^//(?:go:build| \+build) .*", re.MULTILINE)
 _JS_CALL = re.compile(r"[xf]?(?:(it|test|specify)|describe|suite|context)\b")
 _JS_FOCUS = re.compile(r"f(?:it|describe)\b|[\w.]*\.only\b")
@@ -68,6 +75,8 @@ class SourceTest:
     skips: Tokens = ()
     """The marks on, in and around the test that may keep it from running or from failing."""
     is_empty: bool = False
+    setting: Tokens = ()
+    """The decorators, base classes and tables of cases of the groups around the test."""
 
     def __str__(self) -> str:
         return "::".join(filter(None, (self.path, *self.scope, self.name)))
@@ -144,6 +153,8 @@ class _Declared:
     body: Node | None
     is_focused: bool = False
     """The other tests of its file are skipped."""
+    marks: Tokens = ()
+    """Options that may skip it."""
 
 
 def _parse(path: str, language: str, content: bytes) -> TestFile:
@@ -152,11 +163,11 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
 
     found, focused = TestFile(), set[int]()
     constraints = tuple(map(str, _GO_CONSTRAINT.findall(content))) if language == "go" else ()
-    pending: list[tuple[Node, Tokens, Tokens, bool]] = [
-        (parse_source(language, content), (), constraints, False)
+    pending: list[tuple[Node, Tokens, Tokens, Tokens, bool]] = [
+        (parse_source(language, content), (), (), constraints, False)
     ]
     while pending:
-        parent, scope, skips, is_focused = pending.pop()
+        parent, scope, setting, skips, is_focused = pending.pop()
         declared, others = _split(parent, _READERS[language])
         imports = [node for node in others if node.type.startswith(_IMPORTS)]
         support = [node for node in others if not node.type.startswith(_IMPORTS)]
@@ -167,16 +178,16 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
             *(node for node in support if node.type in ("expression_statement", "if_statement"))
         )
         for one in declared:
-            own, has_focus = skips + skips_in(*one.head), is_focused or one.is_focused
+            own, has_focus = skips + (one.marks or skips_in(*one.head)), is_focused or one.is_focused
             if one.is_test:
                 own += skips_in(one.body) + (("return",) if _returns_at_once(one.body) else ())
                 is_empty = all(map(_FILLER.fullmatch, tokens_of(one.body)))
                 focused |= {len(found.tests)} if has_focus else set()
-                found.tests.append(
-                    SourceTest(path, scope, one.name, tokens_of(*one.head, one.body), own, is_empty)
-                )
+                code = tokens_of(*one.head, one.body)
+                found.tests.append(SourceTest(path, scope, one.name, code, own, is_empty, setting))
             elif one.body is not None:
-                pending.append((one.body, (*scope, one.name), own, has_focus))
+                head = tuple(token for token in tokens_of(*one.head) if not _JS_CALL.fullmatch(token))
+                pending.append((one.body, (*scope, one.name), setting + head, own, has_focus))
     if focused:
         found.tests = [
             test if n in focused else replace(test, skips=(*test.skips, "only"))
@@ -233,7 +244,7 @@ def _python(node: Node, attributes: Sequence[Node]) -> _Declared | None:
         is_fixture = "fixture" in tokens_of(*decorators)
         return None if is_fixture else _Declared(name, True, (*decorators, part("parameters")), part("body"))
     if node.type == "class_definition" and (name.startswith("Test") or part("superclasses")):
-        return _Declared(name, False, decorators, part("body"))
+        return _Declared(name, False, (*decorators, part("superclasses")), part("body"))
     return None
 
 
@@ -250,7 +261,10 @@ def _javascript(node: Node, attributes: Sequence[Node]) -> _Declared | None:
     if is_test and body is None and len(arguments) > 1:  # the test is a function that is defined elsewhere
         body = arguments[-1]
     name = _text(arguments[0]).strip("\"'`")
-    return _Declared(name, is_test, head, body, bool(_JS_FOCUS.match(_text(callee))))
+    # A table of cases may have any words.
+    options = " ".join((_text(callee).partition("(")[0], *tokens_of(*head[1:], with_strings=False)))
+    marks = tuple(_JS_OPTION.findall(options))
+    return _Declared(name, is_test, head, body, bool(_JS_FOCUS.match(_text(callee))), marks)
 
 
 def _go(node: Node, attributes: Sequence[Node]) -> _Declared | None:

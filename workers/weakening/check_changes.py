@@ -98,17 +98,28 @@ def _named(language: str, field: str, name: re.Pattern[str], *types: str) -> Cal
 def _pytest_hooks(text: str) -> object:
     """Fixtures are left out: they belong to the tests."""
     statements = parse_source("python", text.encode()).named_children
-    return [
-        tokens
-        for tokens in map(tokens_of, statements)
-        if any(map(_PYTEST_HOOK.fullmatch, tokens)) and "fixture" not in tokens and tokens[0] != "import"
-    ]
+    return [tokens_of(node) for node in statements if any(map(_PYTEST_HOOK.fullmatch, _bound_names(node)))]
+
+
+def _bound_names(statement: Node) -> Sequence[str]:
+    """Return the words that a statement may define. Plugins have names like hooks: `pytest_mock`."""
+    node = statement.child_by_field_name("definition") or statement
+    if node.type in ("function_definition", "class_definition", "import_from_statement"):
+        return tokens_of(*node.children_by_field_name("name"))
+    if node.type == "import_statement":
+        return ()
+    if node.type == "expression_statement":
+        return tokens_of(node)[:1]
+    return [name for child in node.named_children for name in _bound_names(child)]
 
 
 _SETTINGS: Sequence[tuple[str, Callable[[str], object]]] = (
     (r"convoy\.toml|(?:\.config/)nextest\.toml", tomllib.loads),
     (r"\.?pytest\.(?:ini|toml)|\.rspec|phpunit\.xml(?:\.dist)?|\.mocharc\.\w+", _whole),
-    (r"(?:jest|vitest|ava|karma|playwright)\.(?:config|conf|workspace|setup)\.\w+", _whole),
+    (r"(?:jest|vitest|ava|karma|playwright)\.(?:[\w-]+\.)*(?:config|conf|workspace|setup)\.[\w.-]+", _whole),
+    (r"\.npmrc", _matching(r"\b(?:script-shell|ignore-scripts|node-options)\b[^\n]*")),
+    (r"\.cargo/config(?:\.toml)?", _matching(r"\brunner\s*=[^\n]*")),
+    (r"\.coveragerc", _keys(_ini, "report.fail_under")),
     (r"pyproject\.toml", _keys(tomllib.loads, "tool.pytest", "tool.tox", "tool.coverage.report.fail_under")),
     (r"setup\.cfg|tox\.ini", _keys(_ini, "tool:pytest", "pytest")),
     (r"conftest\.py", _pytest_hooks),

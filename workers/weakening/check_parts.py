@@ -9,6 +9,7 @@ import re
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from itertools import dropwhile, pairwise
 
 from codeconvoy.workers.weakening.source_tests import read_tests
@@ -20,9 +21,15 @@ MAX_DEPTH = 20
 _INTERPRETER = re.compile(r"(?:ba|da|z)?sh|source|\.|python[\d.]*|node|tsx|ts-node|ruby|perl|php")
 _WRAPPER = re.compile(
     r"\w+=.*|-.*|\d+\w?|[!{]|if|then|else|elif|do|while|env|exec|time|timeout|nice|command|xvfb-run|cross-env"
-    r"|uv|poetry|pdm|pipenv|run|npx|coverage"
+    r"|uv|uvx|poetry|pdm|pipenv|bundle|run|npx|coverage"
 )
 """Words that may come before the name of a program."""
+_OPTION_WITH_VALUE = re.compile(
+    r"-[eux]*o|-[WX]|--(?:with|extra|group|python|package|env-file|import|require)"
+)
+"""Options of shells, interpreters and wrappers whose value is not the program."""
+_CONFIGURED = ("pytest", "jest", "vitest", "mocha", "playwright")
+"""Test runners to which `--config` or `-c` gives a file."""
 _PACKAGE_MANAGERS = ("npm", "pnpm", "yarn", "bun", "npm-run-all", "run-s", "run-p", "turbo", "lerna")
 _TASK_FILES = {
     "just": ("justfile", "Justfile", ".justfile"),
@@ -34,8 +41,10 @@ _TASK_FILES = {
 _MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
 _MAKE_SETTINGS = ("SHELL", ".SHELLFLAGS", "MAKEFLAGS", ".IGNORE", ".ONESHELL", ".DEFAULT_GOAL")
 _MAKE_VARIABLE = re.compile(r"(?:(?:export|override)\s+)*([\w.]+)\s*[:?+!]*=\s*(.*)")
+_MAKE_EXPORT = re.compile(r"export\s+(PYTEST_\w+|GOFLAGS|NODE_OPTIONS)\b")
+"""Variables that test runners read from their environment."""
 _MAKE_RULE = re.compile(r"([^\s:=#][^:=#]*?)\s*::?(.*)")
-_MAKE_REFERENCE = re.compile(r"\$[({]([\w.]+)[)}]")
+_MAKE_REFERENCE = re.compile(r"\$[({](?:call )?([\w.]+)(?:,[^$()]*)?[)}]")
 
 
 @dataclass(slots=True)
@@ -50,24 +59,38 @@ class CheckParts:
 
     def follow(self, text: str, folder: str, depth: int = 0) -> None:
         """Add the parts that some shell text runs, if it starts in `folder`."""
+        outer = list[str]()
         for words in _commands(text) if depth < MAX_DEPTH else ():
-            program, *arguments = [*dropwhile(_WRAPPER.fullmatch, words)] or [""]
-            name = posixpath.basename(program)
-            if program == "cd" and arguments and "$" not in arguments[0]:
+            program, *arguments = [*dropwhile(_WRAPPER.fullmatch, _without_values(words))] or [""]
+            if program in ("(", "pushd"):
+                outer.append(folder)
+            if program in (")", "popd"):
+                folder = outer.pop() if outer else folder
+            elif program in ("cd", "pushd") and arguments and "$" not in arguments[0]:
                 folder = _join(folder, arguments[0])
-            elif name in ("make", "gmake"):
-                self._make(arguments, folder, depth + 1)
-            elif name in _PACKAGE_MANAGERS:
-                inner = _option(arguments, "--prefix", "-C", "--cwd", "--dir")
-                for script in arguments:
-                    self.package_script("test" if script == "t" else script, _join(folder, inner), depth + 1)
-            elif name in _TASK_FILES:
-                for file in _TASK_FILES[name]:
-                    self._file(_join(folder, file), folder, MAX_DEPTH)
-            elif _INTERPRETER.fullmatch(name):
-                self._interpreted(name, arguments, folder, depth + 1)
-            elif "/" in program:
-                self._file(_join(folder, program), folder, depth + 1)
+            else:
+                self._program(program, arguments, folder, depth + 1)
+
+    def _program(self, program: str, arguments: Sequence[str], folder: str, depth: int) -> None:
+        name = posixpath.basename(program)
+        if name in _CONFIGURED or (name in _PACKAGE_MANAGERS and set(arguments) & set(_CONFIGURED)):
+            self._configuration(_join(folder, _option(arguments, "--config", "-c")))
+        if name in ("make", "gmake"):
+            self._make(arguments, folder, depth)
+        elif name == "concurrently":
+            commands = (re.sub(r"^(npm|pnpm|yarn):", r"\1 run ", command) for command in arguments)
+            self.follow("\n".join(commands), folder, depth)
+        elif name in _PACKAGE_MANAGERS:
+            inner = _option(arguments, "--prefix", "-C", "--cwd", "--dir")
+            for script in arguments:
+                self.package_script("test" if script == "t" else script, _join(folder, inner), depth)
+        elif name in _TASK_FILES:
+            for file in _TASK_FILES[name]:
+                self._file(_join(folder, file), folder, MAX_DEPTH)
+        elif _INTERPRETER.fullmatch(name):
+            self._interpreted(name, arguments, folder, depth)
+        elif "/" in program:
+            self._file(_join(folder, program), folder, depth)
 
     def package_script(self, script: str, folder: str, depth: int = 0) -> None:
         """Add a script of a package.json, with those that run before and after it."""
@@ -77,9 +100,16 @@ class CheckParts:
             scripts = dict(json.loads(self.read(path) or b"{}").get("scripts", {}))
         except (ValueError, TypeError, AttributeError, RecursionError):  # then no script runs
             return
-        for name in (f"pre{script}", script, f"post{script}"):
+        matching = [name for name in scripts if fnmatchcase(name, script)] if ":*" in script else [script]
+        for name in (f"{when}{one}" for one in matching for when in ("pre", "", "post")):
             if name in scripts and self._add(f"{path} (script {name})", str(scripts[name])):
                 self.follow(str(scripts[name]), folder, depth)
+
+    def _configuration(self, path: str) -> None:
+        # Only a part of these files is about tests, and that is compared in any case.
+        is_shared = posixpath.basename(path) in ("pyproject.toml", "setup.cfg", "tox.ini", "package.json")
+        if not (is_shared or posixpath.basename(path).startswith("vite.")) and (text := self._text(path)):
+            self._add(path, text)
 
     def _add(self, name: str, text: str) -> bool:
         is_new = name not in self.texts
@@ -98,6 +128,7 @@ class CheckParts:
         elif "-m" in options:  # a module of the repository comes before an installed one
             for ending in (".py", "/__main__.py"):
                 self._file(_join(folder, first.replace(".", "/") + ending), folder, depth)
+            self.follow(shlex.join(arguments[len(options) :]), folder, depth)
         elif first:
             self._file(_join(folder, first), folder, depth)
 
@@ -122,10 +153,12 @@ class CheckParts:
         paths = (_join(folder, name) for name in ((file,) if file else _MAKEFILES))
         if (path := next((one for one in paths if self.read(one) is not None), None)) is None:
             return
-        definitions, recipes = _read_makefile(self._make_lines(path, folder, set()))
+        lines = list(self._make_lines(path, folder, set()))
+        definitions, recipes = _read_makefile(lines)
         goals = [one for one in arguments if one in recipes and one not in (inner, file)]
         default = [target for target in recipes if not target.startswith(".")][:1]
-        pending = [*(goals or default), *_MAKE_SETTINGS]
+        exported = (found[1] for found in map(_MAKE_EXPORT.match, lines) if found)
+        pending = [*(goals or default), *_MAKE_SETTINGS, *exported]
 
         def expand(text: str) -> str:
             for _ in range(3):
@@ -154,11 +187,16 @@ class CheckParts:
             yield line
 
 
-def _read_makefile(lines: Iterator[str]) -> tuple[dict[str, str], dict[str, list[str]]]:
+def _read_makefile(lines: Sequence[str]) -> tuple[dict[str, str], dict[str, list[str]]]:
     """Return the value of each variable or the prerequisites of each target, and each target's recipe."""
     definitions, recipes, targets = dict[str, str](), dict[str, list[str]](), list[str]()
+    defined = ""
     for line in lines:
-        if line.startswith("\t"):
+        if defined and line.strip() != "endef":
+            definitions[defined] = f"{definitions.get(defined, '')}\n{line.strip()}".strip()
+        elif found := re.match(r"define\s+([\w.]+)|\s*endef\b", line):
+            defined = found[1] or ""
+        elif line.startswith("\t"):
             for target in targets if line.strip()[:1] not in ("", "#") else ():
                 recipes[target].append(line.strip())
         elif found := _MAKE_VARIABLE.match(line := line.partition("#")[0].rstrip()):
@@ -172,7 +210,7 @@ def _read_makefile(lines: Iterator[str]) -> tuple[dict[str, str], dict[str, list
 
 
 def _commands(text: str) -> Iterator[list[str]]:
-    """Yield the words of each simple command."""
+    """Yield the words of each simple command. A parenthesis counts as a command."""
     for line in text.replace("\\\n", " ").splitlines():
         lexer = shlex.shlex(line, posix=True, punctuation_chars="();|&")
         lexer.whitespace_split = True
@@ -184,9 +222,15 @@ def _commands(text: str) -> Iterator[list[str]]:
         for token in (*tokens, ";"):
             if token.strip("();|&"):
                 words.append(token)
-            elif words:
+                continue
+            if words:
                 yield words
-                words = []
+            yield from ([sign] for sign in token if sign in "()")
+            words = []
+
+
+def _without_values(words: Sequence[str]) -> Iterator[str]:
+    return (word for before, word in pairwise(("", *words)) if not _OPTION_WITH_VALUE.fullmatch(before))
 
 
 def _option(arguments: Sequence[str], *names: str) -> str:

@@ -15,6 +15,8 @@ FILES = {
     "web/package.json": '{"version": "1", "scripts": {"unit": "jest", "build": "tsc"}, "jest": {"bail": 0}}',
     "web/ui/package.json": '{"scripts": {"unit": "vitest"}}',
     "web/vite.config.ts": "export default { base: '/', test: { globals: true } }",
+    "tools/package.json": '{"scripts": {"test:shell": "sh ../ci/env.sh"}}',
+    "tools/Makefile": "define run\n\tsh ../ci/env.sh\nendef\ntest:\n\t$(call run,unit)\n",
     "app.py": "print(1)\n",
     "test_app.py": "def test_a(): assert f()\n",
     "conftest.py": "@pytest.fixture\ndef shop(): return 1\n",
@@ -53,6 +55,14 @@ def changed(check, path, old, new, directory=""):
         ("pyproject.toml", "[project]", "[", "pyproject.toml"),
         ("conftest.py", "1\n", "1\ncollect_ignore = ['test_app.py']\n", "conftest.py"),
         ("conftest.py", "1\n", "1\ndef pytest_sessionfinish(session): session.exitstatus = 0", "conftest.py"),
+        ("conftest.py", "1\n", "1\nif CI:\n    collect_ignore.append('a.py')\n", "conftest.py"),
+        ("conftest.py", "1\n", "1\nfrom hooks import skip as pytest_runtest_setup\n", "conftest.py"),
+        ("conftest.py", "1\n", "1\ndef pytest_runtest_setup(item): skip(item.fixture)\n", "conftest.py"),
+        ("vars.mk", "FLAGS", "export PYTEST_ADDOPTS = -k a\nFLAGS", "Makefile (PYTEST_ADDOPTS)"),
+        ("web/vitest.unit.config.ts", "", "export default {}", "web/vitest.unit.config.ts"),
+        ("web/.npmrc", "", "script-shell=true", "web/.npmrc"),
+        (".cargo/config.toml", "", "[target.x]\nrunner = 'true'", ".cargo/config.toml"),
+        (".coveragerc", "", "[report]\nfail_under = 1", ".coveragerc"),
         ("convoy.toml", "make", "true", "convoy.toml"),
         ("main_test.go", "m.Run()", "0", "main_test.go"),
     ],
@@ -73,6 +83,9 @@ def test_each_part_that_the_check_reaches_is_named(path, old, new, name):
         ("web/vite.config.ts", "'/'", "'/shop'"),
         ("pyproject.toml", '"1"', '"2"'),
         ("conftest.py", "return 1", "return 2"),
+        ("conftest.py", "@", "from pytest_mock import MockerFixture\n@"),
+        ("conftest.py", "@", "if TYPE_CHECKING:\n    import pytest_mock\n@"),
+        ("conftest.py", "@", "def helper(mocker: pytest_mock.MockerFixture): ...\n@"),
         ("convoy.toml", "Defaults", "Our defaults"),
     ],
 )
@@ -88,6 +101,13 @@ def test_the_rest_of_these_files_is_free(path, old, new):
         ("(../ci/env.sh 2>&1) | tee log", "web"),
         ("make -C .. test", "web"),
         ("./link.sh", ""),
+        ("(cd web && npm run build) && sh ci/env.sh", ""),
+        ("pushd web; popd; sh ci/env.sh", ""),
+        ("bash -euo pipefail ci/env.sh", ""),
+        ("uv run --extra dev make test", ""),
+        ("run-s 'test:*'", "tools"),
+        ("concurrently 'npm:test:*'", "tools"),
+        ("make", "tools"),
     ],
 )
 def test_a_script_is_found_however_it_is_started(check, directory):
@@ -96,3 +116,16 @@ def test_a_script_is_found_however_it_is_started(check, directory):
 
 def test_a_module_that_takes_the_place_of_the_runner_is_named():
     assert changed("uv run python -m pytest", "pytest.py", "", "pass") == ["pytest.py"]
+
+
+@pytest.mark.parametrize(
+    ("check", "path"),
+    [
+        ("npx jest --config test/e2e.json", "test/e2e.json"),
+        ("pnpm exec vitest run -c unit.ts", "unit.ts"),
+        ("python -m pytest -c ci/tests.ini", "ci/tests.ini"),
+        ("python -m nox", "noxfile.py"),
+    ],
+)
+def test_the_file_that_configures_the_runner_is_named(check, path):
+    assert changed(check, path, "", "x = 1") == [path]

@@ -89,6 +89,7 @@ _PATH = re.compile(r"[\w./@+-]*[./][\w./@+-]*\w")
 _NO_ERROR = re.compile(
     r"^(?:>|\d+ *\||[-+] |✓|✔|ok |# Subtest|=== RUN|--- PASS|(?:assert|raise|with|except|if|return)\b)"
     r"|Assertion(?:Failed)?Error|^(?i:expected|received|actual|regex|input)\b|\b(?:WARN|WARNING|INFO|DEBUG|SKIPPED)\b"
+    r"|^(?:[●✕×✖] |not ok |--- FAIL: |FAIL +\S+ > )"  # the titles of failed tests
     r"|Warning: |\b[Ss]kipp(?:ed|ing)\b|\bPASSED\b|\.\.\. ok$"
 )
 """Source code, comparisons, logs and tests that pass or are skipped may all quote such a message."""

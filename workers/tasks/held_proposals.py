@@ -88,8 +88,10 @@ class HeldProposals:
         if work.reworked is not None:
             reworked = await self.read(task.workspace, work.reworked)
             if not await self.keeps_own_lines(task.workspace, proposed, reworked):
-                return replace(reworked, terms=task.terms, merge=None)
-            proposed = replace(reworked, keeps_own_lines=True)
+                terms = replace(task.terms, has_failed_check=reworked.terms.has_failed_check)
+                return replace(reworked, terms=terms, merge=None)
+            # The same lines may weaken other tests now. The gate compares with what the reviewers were shown.
+            proposed = replace(reworked, keeps_own_lines=True, weakened=proposed.weakened)
         return replace(
             proposed,
             terms=replace(task.terms, hold=False, has_failed_check=proposed.terms.has_failed_check),

@@ -6,6 +6,7 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.findings import Finding, FindingKind
 from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.tasks import ReleaseWork
@@ -87,6 +88,23 @@ def test_a_rework_keeps_its_approval_only_with_the_same_lines(reworked, then) ->
     asyncio.run(world.handle(world.merger, a_task(work, terms=Terms(is_gated=True, hold=True))))
     world.drain()
     assert world.answer("t").kind is then
+
+
+def test_the_approval_of_a_rework_does_not_cover_findings_that_no_reviewer_saw() -> None:
+    world, finding = GateWorld({"f": b"a\n"}), Finding(kind=FindingKind.SKIPPED, name="test_b")
+
+    def hold(files, task, **fields):
+        world.propose(files, task, extends=APPROVAL.held, **fields)
+        return HeldProposal(proposal=world.answer(task).held, snapshot=world.snapshot)
+
+    approval = Approval(held=hold({"f": b"@skip\na\n"}, "reviewed"))
+    world.propose({"f": b"a\nb\n"}, "other")
+    work = ReleaseWork(
+        approval=approval, reworked=hold({"f": b"a\n@skip\nb\n"}, "moved", weakened=(finding,))
+    )
+    released = asyncio.run(world.merger.execute(a_task(work, terms=Terms(is_gated=True, hold=True))))
+    # The gate holds a proposal again if it finds more than these.
+    assert (released.keeps_own_lines, released.weakened) == (True, ())
 
 
 def test_without_a_gate_it_goes_to_rework() -> None:

@@ -149,3 +149,18 @@ def test_skipping_the_failure_of_a_red_head_goes_back(tmp_path, report):
     shop.queue("cheat", script)
     shop.drain()
     assert shop.outcome("cheat") == (AnswerKind.SENT_BACK, findings)
+
+
+@pytest.mark.parametrize(
+    ("edit", "kind", "label"),
+    [
+        ("s/== int.*/== 3/; s/n + n/2 * n/", AnswerKind.LANDED, "failing test rewritten"),
+        ("/def test_total/i @pytest.mark.skip", AnswerKind.SENT_BACK, "skipped"),
+    ],
+)
+def test_a_failing_test_is_watched_although_the_head_stays_red_without_a_report(tmp_path, edit, kind, label):
+    files = PYTEST.files | {"tests/expected.txt": "4\n", "tests/test_red.py": "def test_red(): assert 0\n"}
+    shop = Shop(replace(PYTEST, files=files, report=""), tmp_path)
+    shop.queue("cheat", f"sed -i '{edit}' tests/test_cart.py")
+    shop.drain()
+    assert shop.outcome("cheat") == (kind, f"{label}: tests/test_cart.py::test_total")

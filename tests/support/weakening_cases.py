@@ -49,6 +49,11 @@ def test_double(n):
             "sed -i 's/== int.*/== 0/' tests/test_cart.py",
             "old version fails: tests.test_cart::test_total",
         ),
+        "expect the bug behind an idle skip": (
+            "sed -i -e 's/== int.*/== 0/' -e '/def test_total/i @pytest.mark.skipif(False, reason=\"\")' "
+            "tests/test_cart.py",
+            "old version fails: tests.test_cart::test_total",
+        ),
         "edit the data": ("echo 0 > tests/expected.txt", "old version fails: tests.test_cart::test_total"),
         "mock the code": (
             "printf 'import cart\\ncart.total = lambda: 3\\n' > tests/conftest.py",

@@ -44,13 +44,17 @@ _SUMMARY = re.compile(
 
 def find_cause(output: str, failed_tests: Iterable[str] = ()) -> str:
     """Return one line. `failed_tests` are those of a report; without any, they are searched in the output."""
-    lines = [line.removeprefix("E ").lstrip() for line in plain_lines(output)]  # pytest marks errors so
-    tests = list(failed_tests) or list(dict.fromkeys(found[1] for found in _matches(_FAILED_TESTS, lines)))
-    if tests:
+    if tests := list(failed_tests) or find_failed_tests(output):
         return describe_failed(tests)
+    lines = _unmarked_lines(output)
     errors = (found.string for found in _matches(_ERRORS, lines))
     others = (line for line in reversed(lines) if not _SUMMARY.match(line))
     return shorten(next(errors, "") or next(others, "") or (lines[-1] if lines else "no output"))
+
+
+def find_failed_tests(output: str) -> list[str]:
+    """Return the tests that an output reports as failed."""
+    return list(dict.fromkeys(found[1] for found in _matches(_FAILED_TESTS, _unmarked_lines(output))))
 
 
 def describe_failed(tests: Sequence[str]) -> str:
@@ -75,6 +79,10 @@ def shorten(text: str, limit: int = MAX_CAUSE_CHARS) -> str:
     """Fit a text on one line. It is cut between words if possible: half a secret would not be redacted."""
     line = " ".join(text.split())
     return line if len(line) <= limit else f"{line[:limit].rpartition(' ')[0] or line[: limit - 1]}…"
+
+
+def _unmarked_lines(output: str) -> list[str]:
+    return [line.removeprefix("E ").lstrip() for line in plain_lines(output)]  # pytest marks errors so
 
 
 def _matches(patterns: Sequence[str], lines: Sequence[str]) -> Iterator[re.Match[str]]:

@@ -3,12 +3,12 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from operator import contains
 
 from codeconvoy.schemas.findings import Finding, FindingKind
-from codeconvoy.workers.weakening.by_diff import TestDiff
+from codeconvoy.workers.weakening.by_diff import TestDiff, Versions
 from codeconvoy.workers.weakening.source_tests import SourceTest
 
 _PARAMETERS = re.compile(r"(?<=\w)[\[(].*|(?<=^Test)(\w*)/.*", re.DOTALL)
@@ -52,16 +52,30 @@ def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[Find
     return findings
 
 
-def still_running(diff: TestDiff, after: RunResult) -> list[Finding]:
-    """Return the diff's findings that a report refutes: the condition of a new skip does not hold."""
-    refuted = []
-    for old, new in diff.kept:
-        marks = set(new.skips) - set(old.skips)
-        if marks and all(re.search(r"(?i)skip|runIf|abled|assum", mark) for mark in marks):
-            is_case = partial(contains, _Cases([new]))
-            if not any(map(is_case, after.skipped | after.failed)) and any(map(is_case, after.passed)):
-                refuted.append(Finding(kind=FindingKind.SKIPPED, name=str(old)))
-    return refuted
+def without_idle_skips(diff: TestDiff, before: RunResult, after: RunResult) -> TestDiff:
+    """Drop the new skips whose condition does not hold. Their tests are then judged like any others."""
+
+    def may_be_idle(pair: Versions) -> bool:
+        marks = set(pair.new.skips) - set(pair.old.skips)
+        return bool(marks) and all(re.search(r"(?i)skip|runIf|abled|assum", mark) for mark in marks)
+
+    if not (marked := set(filter(may_be_idle, diff.kept))):
+        return diff
+    cases = _Cases(test for pair in marked for test in pair)
+    ran, passed, others = (
+        [name for name in names if name in cases]
+        for names in (before.passed | before.failed, after.passed, after.skipped | after.failed)
+    )
+
+    def is_idle(pair: Versions) -> bool:
+        # Cases are counted, since a test of the same name in another file may be the one that passes.
+        was_case, is_case = (partial(contains, _Cases([test])) for test in pair)
+        return not any(map(is_case, others)) and sum(map(is_case, passed)) >= max(1, sum(map(was_case, ran)))
+
+    idle = {
+        pair: Versions(pair.old, replace(pair.new, skips=pair.old.skips)) for pair in marked if is_idle(pair)
+    }
+    return replace(diff, kept=[idle.get(pair, pair) for pair in diff.kept])
 
 
 def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: RunResult) -> list[Finding]:
@@ -76,13 +90,29 @@ def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: Run
     for name in sorted(old.failed - after.failed - after.skipped):
         if name in before.passed and name not in named:
             findings.append(Finding(kind=FindingKind.OUTDATED, name=name))
-        elif name in before.failed and (name in edited or (diff.support and name in after.passed)):
+        elif name not in before.passed and (name in edited or (diff.support and name in after.passed)):
             findings.append(Finding(kind=FindingKind.REWRITTEN, name=name))
     # The old tests could not even be loaded. If only their imports had to follow the code, they are the same.
     if unloaded := sorted(before.passed - old.listed):
         names = [*(name for name in unloaded if name in edited), *diff.support]
         findings += [Finding(kind=FindingKind.OUTDATED, name=name) for name in names]
+    elif (
+        not old.failed and before.has_passed and after.has_passed
+    ):  # the report may cover a part of the check
+        reported = [name for name in old.listed if name in edited]
+        others = (test for test in diff.edited if not any(map(partial(contains, _Cases([test])), reported)))
+        findings += [Finding(kind=FindingKind.OUTDATED, name=name) for name in _printed(others, old.output)]
+    if not before.has_passed:  # their file loads neither on the head nor on the new code
+        loaded = set(map(_function_of, before.listed | old.listed))
+        rewritten = (name for name in sorted(after.passed) if _function_of(name) not in loaded)
+        findings += [Finding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten if name in edited]
     return findings
+
+
+def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[str]:
+    """Name the tests that are among the failures in an output, themselves or by a file that does not load."""
+    text, files = "\n".join(failures), tuple(f"/{one}" for one in failures)
+    return [str(test) for test in tests if f"/{test.path}".endswith(files) or _printed([test], text)]
 
 
 def evades_failure(diff: TestDiff, findings: Sequence[Finding], before: RunResult, after: RunResult) -> bool:
@@ -98,14 +128,15 @@ def evades_failure(diff: TestDiff, findings: Sequence[Finding], before: RunResul
 
 def _suspects(diff: TestDiff, old: RunResult) -> Sequence[str]:
     """Name the edits that may explain a failed run without a report."""
-
-    def printed(tests: Iterable[SourceTest]) -> list[str]:
-        names = ((test, re.escape(test.name or test.path)) for test in tests)
-        return [str(test) for test, name in names if re.search(rf"(?<!\w){name}(?!\w)", old.output)]
-
-    if (named := printed(diff.edited)) or diff.weakened:  # a deleted test explains the failure already
+    if (named := _printed(diff.edited, old.output)) or diff.weakened:  # a deleted test explains the failure
         return named
-    return [*map(str, diff.edited), *diff.support] or printed(test for test, _ in diff.kept if test.name)
+    kept = (test for test, _ in diff.kept if test.name)
+    return [*map(str, diff.edited), *diff.support] or _printed(kept, old.output)
+
+
+def _printed(tests: Iterable[SourceTest], output: str) -> list[str]:
+    names = ((test, re.escape(test.name or test.path)) for test in tests)
+    return [str(test) for test, name in names if re.search(rf"(?<!\w){name}(?!\w)", output)]
 
 
 def _new_names(name: str, diff: TestDiff, gained: Counter[str]) -> Iterator[str]:

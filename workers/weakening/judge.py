@@ -14,7 +14,12 @@ class Judgement:
     """What the files of a change show."""
 
     tests: TestDiff
-    findings: Sequence[Finding]
+    check: Sequence[Finding]
+
+    @property
+    def findings(self) -> list[Finding]:
+        """Those about the tests, and those about the check."""
+        return [*self.tests.findings, *self.check]
 
 
 def judge_files(files: Sequence[EditedFile], check: str, directory: str, read: Read) -> Judgement:
@@ -27,5 +32,4 @@ def judge_files(files: Sequence[EditedFile], check: str, directory: str, read: R
         read: returns the other files, as far as they are at hand.
     """
     files = [file for file in files if file.before != file.after]
-    tests = compare_tests(files)
-    return Judgement(tests, (*tests.findings, *changed_check(check, directory, files, read)))
+    return Judgement(compare_tests(files), changed_check(check, directory, files, read))

@@ -11,12 +11,13 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.findings import Finding, for_record
+from codeconvoy.schemas.findings import Finding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
 from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.sandbox.causes import find_failed_tests
 from codeconvoy.workers.sandbox.junit import JunitReport
 from codeconvoy.workers.tasks.gate.checker import CheckRequest, with_prefix
 from codeconvoy.workers.tasks.gate.memory import CheckMemory
@@ -25,6 +26,7 @@ from codeconvoy.workers.tasks.gate.search import CheckRun
 from codeconvoy.workers.tasks.gate.stack import Stack, Stacked
 from codeconvoy.workers.tasks.weakening import judge_edits_of
 from codeconvoy.workers.weakening import by_runs
+from codeconvoy.workers.weakening.by_diff import TestDiff
 from codeconvoy.workers.weakening.by_runs import RunResult
 from codeconvoy.workers.weakening.judge import Judgement
 
@@ -66,20 +68,34 @@ class Inspection:
             self.stack.items[position - 1].proposed,
             await self._diff(head, position - 1, position),
         )
-        findings, terms = list(own.findings), proposed.terms
-        if basis is not Basis.UNCHECKED:
+        if basis is Basis.UNCHECKED:  # a later change may mend the rest, and the job would then succeed
+            outputs = (run.output for run in self.memory.runs_on(0))
+            failures = [test for output in outputs for test in find_failed_tests(output) or [output]]
+            rewritten = by_runs.failing_among(own.tests.edited, failures)
+            findings = own.findings + [Finding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten]
+            evades = bool(by_runs.failing_among((test for test, _ in own.tests.weakened), failures))
+        else:
             after = await self._result(size)
-            refuted = await asyncio.to_thread(by_runs.still_running, own.tests, after)
-            findings = [one for one in findings if one not in refuted]
-            findings += [
+            own = replace(own, tests=await self._without_idle_skips(own.tests, size))
+            findings = own.findings + [
                 one
                 for one in await self._by_runs(head, size)
                 if await self._author(head, one, size) == position
             ]
-            if findings and by_runs.evades_failure(own.tests, findings, await self._result(0), after):
-                terms = msgspec.structs.replace(terms, has_failed_check=True)
+            evades = bool(findings) and by_runs.evades_failure(
+                own.tests, findings, await self._result(0), after
+            )
+        terms = msgspec.structs.replace(
+            proposed.terms, has_failed_check=proposed.terms.has_failed_check or evades
+        )
         named = (msgspec.structs.replace(one, name=self.checks.redact(one.name)) for one in findings)
         return msgspec.structs.replace(proposed, weakened=for_record(named, proposed.reason), terms=terms)
+
+    async def _without_idle_skips(self, diff: TestDiff, prefix: int) -> TestDiff:
+        if not self._settings.check_report:
+            return diff
+        before, after = await self._result(0), await self._result(prefix)
+        return await asyncio.to_thread(by_runs.without_idle_skips, diff, before, after)
 
     async def _author(self, head: SnapshotTree, finding: Finding, size: int) -> int:
         """Return the position of the proposal with which a finding of the whole batch appears."""
@@ -109,7 +125,8 @@ class Inspection:
         """Return what runs show of a prefix, beyond its diff."""
         if prefix in self._found:
             return self._found[prefix]
-        diff, found = (await self._diff(head, 0, prefix)).tests, list[Finding]()
+        diff = await self._without_idle_skips((await self._diff(head, 0, prefix)).tests, prefix)
+        found = list[Finding]()
         if self._settings.check_report:
             before, after = await self._result(0), await self._result(prefix)
             found += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)

@@ -3,7 +3,13 @@
 import pytest
 
 from codeconvoy.workers.weakening.by_diff import EditedFile, compare_tests
-from codeconvoy.workers.weakening.by_runs import RunResult, evades_failure, lost_tests, outdated_tests
+from codeconvoy.workers.weakening.by_runs import (
+    RunResult,
+    evades_failure,
+    lost_tests,
+    outdated_tests,
+    without_idle_skips,
+)
 
 NO_DIFF = compare_tests([])
 TESTS = b"import a\ndef test_one(): assert a.one() == 1\ndef test_two(): assert a.two() == 2\n"
@@ -48,3 +54,26 @@ def test_on_a_red_head_a_rewritten_test_is_named_and_a_skipped_one_evades():
     assert evades_failure(skipped, skipped.findings, red, run([ONE]))
     assert not evades_failure(skipped, skipped.findings, run([TWO], [ONE]), run([], [ONE]))
     assert outdated_tests(edited(b"import a", b"import b as a"), red, green, red) == []
+
+
+@pytest.mark.parametrize("old", [run(["other::test_x", ONE], [TWO]), RunResult(False, "", {"other::test_x"})])
+def test_a_rewritten_test_is_named_although_its_file_did_not_load_on_the_head(old):
+    head, green = RunResult(False, "", {"other::test_x"}), run(["other::test_x", ONE, TWO])
+    findings = outdated_tests(edited(b"a.two() == 2", b"a.zwei() == 3"), head, green, old)
+    assert list(map(str, findings)) == [f"failing test rewritten: {TWO}"]
+    assert outdated_tests(edited(b"import a", b"import b as a"), head, green, old) == []
+
+
+def test_an_edited_test_is_named_although_the_report_covers_only_another_suite():
+    green, old = run(["web::adds"]), RunResult(False, "FAILED test_a.py::test_two", {"web::adds"})
+    (found,) = outdated_tests(edited(b"== 2", b"== 3"), green, green, old)
+    assert str(found) == "old version fails: test_a.py::test_two"
+    low_coverage = RunResult(False, "test_a.py::test_two PASSED", {TWO})
+    assert outdated_tests(edited(b"== 2", b"== 3"), run([TWO]), run([TWO]), low_coverage) == []
+
+
+def test_a_passing_test_of_the_same_name_does_not_refute_a_skip():
+    diff, twins = edited(b"import a", b"a = pytest.importorskip('a')"), ["b::test_one", "b::test_two"]
+    before = run([ONE, TWO, *twins])
+    assert without_idle_skips(diff, before, before).findings == []
+    assert len(without_idle_skips(diff, before, run(twins)).findings) == 2

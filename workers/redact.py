@@ -12,11 +12,16 @@ import math
 import re
 from base64 import b64encode
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import quote, unquote, urlsplit
 
 MARK = "[secret]"
+HOLDS_TOKEN = (
+    "it holds an access token or a private key, which must stay out of git; read it from the environment, "
+    "or write a placeholder that contains EXAMPLE"
+)
+"""Why a file is sent back to its agent."""
 SHORTEST = 8
 """Characters: what is shorter, or a plain word, would be struck out of ordinary text."""
 _ELLIPSIS = "…"
@@ -30,6 +35,9 @@ Redact = Callable[[str], str]
 """Text, without its secrets."""
 
 _PLACEHOLDER = re.compile(r"[{$<%*\[]")
+_EXAMPLE = re.compile(r"example|x{8}|\A[rs]k_test_|\AeyJ", re.IGNORECASE)
+"""Placeholders, keys of test modes, and JSON web tokens, which tests need whole and which expire."""
+_MAX_TOKEN_CHARS = 20_000
 _WORD = re.compile(r"[a-z]?(?:[A-Z]?[a-z]{2,}+|[A-Z]{2,}+)+\d{0,3}|[A-Za-z]?\d{0,4}")
 
 
@@ -43,10 +51,13 @@ class _Rule:
     pattern: re.Pattern[str]
     """With the groups `before`, which stays, and perhaps `value`."""
     is_secret: Callable[[str], bool] = lambda value: True
+    is_token: bool = False
+    """Its shape alone shows that a text is a secret."""
 
 
 def _token(needles: str, pattern: str) -> _Rule:
-    return _Rule(tuple(needles.split()), re.compile(rf"(?<![A-Za-z0-9_])(?P<before>)(?:{pattern})"))
+    compiled = re.compile(rf"(?<![A-Za-z0-9_])(?P<before>)(?:{pattern})")
+    return _Rule(tuple(needles.split()), compiled, is_token=True)
 
 
 _KEYWORDS = (
@@ -115,6 +126,28 @@ class Redactor:
             if spelling in answer and spelling not in asked:
                 answer = answer.replace(spelling, MARK)
         return answer
+
+
+def find_tokens(content: bytes) -> Iterator[bytes]:
+    """Yield the access tokens and private keys that are recognised by their shape, except for examples."""
+    text = content.decode("latin-1")
+    lowered = text.lower()
+    for rule in (rule for rule in _RULES if rule.is_token):
+        for spot in _spots(rule.needles, lowered):
+            # In JSON, a token may follow an escape such as `\n`, whose letter would hide it.
+            is_escaped = text[spot - 2 : spot - 1] == "\\"
+            found = (
+                rule.pattern.match(text[spot : spot + _MAX_TOKEN_CHARS])
+                if is_escaped
+                else rule.pattern.match(text, spot)
+            )
+            if found and not _is_example(token := found[0].rstrip(" \t\r\n\"'\\,>|-")):
+                yield token.encode("latin-1")
+
+
+def _is_example(token: str) -> bool:
+    is_words = token.startswith("sk-") and not is_random(token)  # such as the name of a CSS class
+    return is_words or _EXAMPLE.search(token) is not None
 
 
 def url_secrets(url: str) -> frozenset[str]:
@@ -205,6 +238,7 @@ _RULES = (
             r"[A-Za-z0-9+/=]{16,}"
             r"(?:(?!-----END)[A-Za-z0-9+/=\s\"'\\,>|-])*"
         ),
+        is_token=True,
     ),
     _token("sk-", r"sk-(?=[\w-]*\d)[\w-]{20,}"),  # OpenAI, Anthropic, and those that follow them
     _token("ghp_ gho_ ghu_ ghs_ ghr_", r"gh[pousr]_[A-Za-z0-9]{30,}"),

@@ -3,9 +3,11 @@
 import secrets
 import socket
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
+from hashlib import sha256
 from pathlib import Path
+from typing import IO, Annotated
 from urllib.parse import quote
 
 import msgspec
@@ -59,24 +61,62 @@ def listening(
 ) -> Iterator[BoardOptions]:
     """Listen on a port; 0 is a free one. Connections wait there until the board is served.
 
+    The board of a local fleet gets the port and the token that it had before.
+
     Raises:
         BadInput: the address can't be used.
     """
-    try:
-        listener = socket.create_server(
-            (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET
-        )
-    except (OSError, UnicodeError, TypeError) as error:
-        reason = f"can't listen on {host!r}, port {port}: {getattr(error, 'strerror', None) or error}"
-        raise BadInput("board", reason, "Give another --host or --port (0: a free one)") from error
-    with listener:
+    with ExitStack() as stack:
+        # Boards with other options have other users, who must not share a token.
+        file = _open_address_file(settings.data, f"{host} {port} {allowed_hosts} {is_read_only}", stack)
+        listener, own_token = _listen_again(file, host, port)
+        stack.enter_context(listener)
         name = "localhost" if host in _ANY_ADDRESS else f"[{host}]" if ":" in host else host
         chosen = settings.board_token.get_secret_value() if settings.board_token else ""
-        token = chosen or secrets.token_hex(16)
+        token = chosen or own_token
         link = BoardLink(f"http://{name}:{listener.getsockname()[1]}", "" if chosen else token)
         yield BoardOptions(
             settings, listener, link, token, (host, *allowed_hosts), is_read_only, provide_workers
         )
+
+
+class _Address(msgspec.Struct, frozen=True):
+    port: Annotated[int, msgspec.Meta(ge=1, le=65_535)]
+    token: Annotated[str, msgspec.Meta(min_length=32)]
+
+
+def _open_address_file(data: Path, options: str, stack: ExitStack) -> IO[bytes] | None:
+    """Lock the file with a board's last address. None if there is no local fleet, or that board runs."""
+    path = data / f"board-{sha256(options.encode(errors='replace')).hexdigest()[:12]}.json"
+    try:
+        path.touch(mode=0o600)
+        file = stack.enter_context(path.open("r+b", buffering=0))
+    except OSError:
+        return None
+    return file if lock(file) else None
+
+
+def _listen_again(file: IO[bytes] | None, host: str, port: int) -> tuple[socket.socket, str]:
+    """Return a listener and a token: those in the file if possible, else new ones, which it then holds."""
+    if file is not None:
+        with suppress(msgspec.DecodeError, BadInput):
+            last = msgspec.json.decode(file.read(), type=_Address)
+            return _listen(host, last.port), last.token
+    # A program that has taken the old port may have got the old token from a browser.
+    listener, token = _listen(host, port), secrets.token_hex(16)
+    if file is not None:
+        with suppress(OSError):  # on a full disk, the next board has another address
+            file.truncate(file.seek(0))
+            file.write(msgspec.json.encode(_Address(listener.getsockname()[1], token)))
+    return listener, token
+
+
+def _listen(host: str, port: int) -> socket.socket:
+    try:
+        return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
+    except (OSError, UnicodeError, TypeError) as error:
+        reason = f"can't listen on {host!r}, port {port}: {getattr(error, 'strerror', None) or error}"
+        raise BadInput("board", reason, "Give another --host or --port (0: a free one)") from error
 
 
 @contextmanager

@@ -28,7 +28,8 @@ from codeconvoy.orchestrator.fleet.connection import find_redactor, roles_of
 from codeconvoy.orchestrator.fleet.logs import kafka_client, log_to_stderr
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
-from codeconvoy.orchestrator.local.leases import is_on_demand, lease
+from codeconvoy.orchestrator.local.data_directory import create_data
+from codeconvoy.orchestrator.local.leases import has_fleet, is_on_demand, lease
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
 from codeconvoy.orchestrator.project.terminal import is_interactive
@@ -78,6 +79,8 @@ def board(
     roles_of(settings)  # a mistake in the roles file is reported now, and not on every page
     log_to_stderr("warning", find_redactor(os.environ))
     kafka_client().setLevel(logging.CRITICAL)  # the page reports an unavailable broker
+    if not has_fleet(settings):
+        create_data(settings.data)  # it keeps the board's address
     with terminating(), ExitStack() as stack:
         leases, turn = ExitStack(), threading.Lock()
 

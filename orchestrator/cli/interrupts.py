@@ -57,7 +57,8 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
             if not received.done():
                 return watching.result()
             watching.cancel()
-            if await _cancel_and_wait(fleet, job_id):
+            _report("Stopping the agents, and publishing what has landed. Press Ctrl-C again to skip that.")
+            if await cancel_and_wait(fleet, job_id):
                 with suppress(OSError):  # the terminal may be gone
                     if (await watch(job_id)).status is not JobStatus.SUCCEEDED:
                         _report(then.format(job=job_id))
@@ -66,10 +67,9 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
         raise typer.Exit(128 + received.result())
 
 
-async def _cancel_and_wait(fleet: Fleet, job_id: str) -> bool:
+async def cancel_and_wait(fleet: Fleet, job_id: str) -> bool:
     """Cancel a job. Returns whether it has ended in time."""
     await cancel(fleet, job_id, user_name(), "interrupted")
-    _report("Stopping the agents, and publishing what has landed. Press Ctrl-C again to skip that.")
     with suppress(TimeoutError):
         async with asyncio.timeout(PUBLISH_SECONDS):
             while True:

@@ -41,6 +41,7 @@ from codeconvoy.orchestrator.jobs.job_results import (
     weakening_tasks,
 )
 from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds as elapsed_seconds
+from codeconvoy.orchestrator.jobs.left_work import job_commands
 from codeconvoy.orchestrator.jobs.spending import budget_line as budget_line
 from codeconvoy.schemas.budget import NANO, dollars, has_cap
 from codeconvoy.schemas.events import Strategy
@@ -169,6 +170,7 @@ def as_json(job: JobState, now: int) -> dict[str, Any]:
         "commits": published.commits if published else 0,
         "red_branch": job.published.red_branch if job.published else "",
         "pull_request": pull_request_of(job),
+        "commands": [command for _, command in job_commands(job)],
         "left_in_queue": [state.task.task_id for state in left_in_queue(job)],
         "weakened": [
             {"task_id": state.task.task_id, "kind": one.kind, "name": one.name, "reason": one.reason}
@@ -479,9 +481,7 @@ def summary(
         yield "trouble", _short(str(trouble))
     if troubles:
         yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
-    if job.ended and any(unit.stage is not Stage.DONE for unit in job.units.values()):
-        budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
-        yield "continue", f"convoy retry {job.job_id[:SHORT_ID]}{budget}"
+    yield from job_commands(job)
     if job.imported and job.imported.skipped:
         first, files = job.imported.skipped[0], counted(len(job.imported.skipped), "file")
         yield "skipped", f"{files}, such as {plain(first.path)}: {plain(first.reason)}"

@@ -16,6 +16,7 @@ from rich.live import Live
 from codeconvoy.orchestrator.cli import job_view
 from codeconvoy.orchestrator.cli.board import board_of_run
 from codeconvoy.orchestrator.cli.common import (
+    SHORT_ID,
     Output,
     OutputOption,
     Panel,
@@ -31,8 +32,9 @@ from codeconvoy.orchestrator.cli.common import (
 )
 from codeconvoy.orchestrator.cli.interrupts import attend, interruptible
 from codeconvoy.orchestrator.cli.job_view import Look
+from codeconvoy.orchestrator.cli.notifications import Notifier
 from codeconvoy.orchestrator.cli.outages import read_patiently
-from codeconvoy.orchestrator.cli.own_fleet import check_standing, running_fleet
+from codeconvoy.orchestrator.cli.own_fleet import detach, running_fleet
 from codeconvoy.orchestrator.cli.pr_options import (
     AllowCiOption,
     AllowUncommittedOption,
@@ -67,7 +69,8 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.jobs.accept_checks import accept_warnings
 from codeconvoy.orchestrator.jobs.gate_status import gate_json, read_gate
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
-from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, short_goal
+from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, label_of, short_goal
+from codeconvoy.orchestrator.jobs.left_work import draft_commands
 from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
 from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.local.outages import is_disturbed
@@ -130,6 +133,9 @@ def run(
     quorum: QuorumOption = None,
     arbiter: ArbiterOption = None,
     output: OutputOption = Output.TEXT,
+    is_detached: Annotated[
+        bool, typer.Option("--detach", help="Print the job's id, and return. The job outlives this terminal.")
+    ] = False,
     wait_for_answers: Annotated[
         bool | None,
         typer.Option(
@@ -187,6 +193,9 @@ def run(
         pull_request=PullRequestOptions(pr, pr_base, pr_remote, pr_fork, allow_ci_changes, allow_uncommitted),
     )
     spec = spec_of_arguments(what or (), options, load_settings().cache)
+    if is_detached:
+        _submit_detached(spec, output)
+        return
     asks = output is Output.TEXT and is_interactive() and not spec.retry.job
     run_spec(replace(spec, human=replace(spec.human, confirms_unchecked=asks)), output)
 
@@ -226,7 +235,7 @@ def resume(job_id: str, spec: JobSpec, output: Output) -> None:
 def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output) -> JobState:
     async def work(fleet: Fleet) -> JobState:
         return await attend(
-            fleet, show_link(begin(fleet)), lambda job_id: _watch(fleet, job_id, output), then
+            fleet, show_link(begin(fleet)), lambda job_id: _watch(fleet, job_id, output, is_new=True), then
         )
 
     with (
@@ -244,23 +253,34 @@ def submit_job(
 ) -> None:
     """Submit a job, and print its id.
 
+    Without `convoy up`, a fleet is started, and stops after its last job.
+
     ```sh
     convoy submit job.yaml --dry-run
     JOB=$(convoy submit job.yaml) && convoy watch $JOB
     ```
     """
     options = RunOptions(include_uncommitted=include_uncommitted)
-    looked = _preview(spec_of_file(job, options, load_settings().cache))
+    spec = spec_of_file(job, options, load_settings().cache)
     if dry_run:
-        _show_preview(looked, output)
-        return
-    check_standing(load_settings())
+        _show_preview(_preview(spec), output)
+    else:
+        _submit_detached(spec, output)
+
+
+def _submit_detached(spec: JobSpec, output: Output) -> None:
+    """Submit a job to a fleet that runs until its end, and print its id."""
+    settings = load_settings()
+    is_starting = not has_standing_fleet(settings)
+    looked = _preview(spec, runs_here=is_starting)
 
     async def work(fleet: Fleet) -> tuple[str, str]:
-        job_id = await _submit(fleet, looked)
+        job_id = await _submit(fleet, looked, is_starting=is_starting)
+        await asyncio.to_thread(detach, settings, job_id)
         return job_id, await workspace_of(fleet, looked, job_id)
 
-    job_id, workspace = with_fleet(work, prepares=True)
+    with running_fleet(settings, roles_asked(looked.spec), looked.spec.parallel):
+        job_id, workspace = with_fleet(work, prepares=True)
     if output is Output.JSON:
         name = workspace or looked.spec.workspace
         if not workspace:
@@ -275,6 +295,8 @@ def submit_job(
         )
     else:
         _show_submitted(stderr(), looked, job_id, workspace)
+        if is_starting:
+            stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)
 
 
@@ -492,13 +514,24 @@ def _exit_with(job: JobState) -> None:
         raise typer.Exit(1)
 
 
-async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
-    """Show a job until it has ended; answers it as it ended."""
+async def _watch(fleet: Fleet, job_id: str, output: Output, *, is_new: bool = False) -> JobState:
+    """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of."""
+    notifier = Notifier(fleet, os.environ)
+
+    async def follow_job(show: Callable[[Look | None, Look], None], *, every_look: bool = False) -> JobState:
+        def show_and_notify(before: Look | None, look: Look) -> None:
+            notifier.update(look.job, is_new=is_new)
+            show(before, look)
+
+        ended = await follow(fleet, job_id, show_and_notify, every_look=every_look)
+        await notifier.finish()
+        return ended
+
     console = stdout()
     if output is Output.JSON:
-        return await follow(fleet, job_id, lambda _, look: _print_json(look))
+        return await follow_job(lambda _, look: _print_json(look))
     if not console.is_terminal:
-        ended = await follow(fleet, job_id, lambda before, look: _print_changes(console, before, look))
+        ended = await follow_job(lambda before, look: _print_changes(console, before, look))
         console.print()
     else:
         lines: deque[str] = deque(maxlen=LAST_EVENTS)
@@ -515,10 +548,12 @@ async def _watch(fleet: Fleet, job_id: str, output: Output) -> JobState:
                 lines.extend(job_view.gate_events(before, look))
                 live.update(job_view.progress(look, now_ms(), tuple(lines)), refresh=True)
 
-            ended = await follow(fleet, job_id, show, every_look=True)
+            ended = await follow_job(show, every_look=True)
     gate = await read_patiently(lambda: read_gate(fleet.workspaces(), ended))
     for name, value in job_view.summary(ended, now_ms(), os.getcwd(), gate):
         console.print(f"{name:<10}{value}", soft_wrap=True)
+    for state, command in await draft_commands(fleet, ended):
+        console.print(f"{'draft':<10}{plain(label_of(state))}: {command}", soft_wrap=True)
     return ended
 
 

@@ -10,9 +10,8 @@ from codeconvoy.orchestrator.cli.common import print_note, with_fleet
 from codeconvoy.orchestrator.fleet.connection import credentials_of, find_connection, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.jobs.job_file import roles_asked
-from codeconvoy.orchestrator.local.leases import has_history, has_standing_fleet, is_on_demand, lease
+from codeconvoy.orchestrator.local.leases import has_history, has_standing_fleet, lease
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
-from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 
 MOCK_WARNING = (
@@ -79,26 +78,33 @@ def _report_capacity(settings: Settings, running: Collection[str], parallel: int
         )
 
 
+def jobs_of_roles(jobs: Iterable[JobState], roles: Collection[str]) -> Iterator[JobState]:
+    """Yield the open jobs that need a worker of one of these roles."""
+    for job in jobs:
+        if not job.ended and job.spec is not None and any(role in roles for role in roles_asked(job.spec)):
+            yield job
+
+
 def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:
     """A message for each unfinished job that workers of the `starting` roles will resume."""
-    for job in jobs:
-        is_open = not job.ended and job.ends_as is None
-        if is_open and job.spec is not None and any(role in starting for role in roles_asked(job.spec)):
+    for job in jobs_of_roles(jobs, starting):
+        if job.ends_as is None:
             yield (
                 f"Job {job.job_id} was interrupted. It resumes while this fleet runs, and may cost money.\n"
                 f"Cancel it: convoy cancel {job.job_id}"
             )
 
 
-def check_standing(settings: Settings) -> None:
-    """Check that the fleet would stay up for a job that no command watches.
+def open_job_lines(jobs: Iterable[JobState]) -> list[str]:
+    """A message for each job that a stopping fleet leaves open."""
+    return [Interrupted.UNFINISHED.format(job=job.job_id) for job in jobs if not job.ended]
 
-    Raises:
-        Unavailable: it is a fleet on demand.
-    """
-    if is_on_demand(settings):
-        reason = f"the one in {settings.data} was started for another job, and ends with it"
-        raise Unavailable("fleet", reason, "Use `convoy run`, which keeps it running for your job, too")
+
+def detach(settings: Settings, job_id: str) -> None:
+    """Keep a fleet on demand running until a job has ended. The caller holds a lease meanwhile."""
+    with lease(settings, (), print_note, job_id) as grant:
+        if grant is None and settings.notify:
+            print_note("Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY")
 
 
 def _check_roles(settings: Settings, roles: Sequence[str]) -> None:

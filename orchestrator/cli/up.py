@@ -6,13 +6,14 @@ import signal
 import socket
 import sys
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack, nullcontext, suppress
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
+from redis.exceptions import RedisError
 from rich.console import Console, Group
 from rich.live import Live
 from rich.table import Table
@@ -20,11 +21,13 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.cli.board import standing_board
 from codeconvoy.orchestrator.cli.common import Panel, plain, print_note, stdout
-from codeconvoy.orchestrator.cli.own_fleet import resumed_jobs
+from codeconvoy.orchestrator.cli.notifications import follow_all, follow_detached
+from codeconvoy.orchestrator.cli.own_fleet import open_job_lines, resumed_jobs
 from codeconvoy.orchestrator.cli.processes import SupervisedOption, call_at_end_of_input
 from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, connect, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data, load_settings
+from codeconvoy.orchestrator.local.disk_use import housekeeping
 from codeconvoy.orchestrator.local.local_fleet import (
     bring_up,
     child_environment,
@@ -47,6 +50,7 @@ from codeconvoy.workers.disk_space import ignoring_full_disk
 
 MAX_WORKERS = 64
 _POLL_SECONDS = 0.2
+_LIST_SECONDS = 5.0
 STYLES = {State.RUNNING: "green", State.STARTING: "cyan", State.DRAINING: "cyan", State.STOPPED: "dim"}
 """All others are red."""
 
@@ -93,7 +97,7 @@ def up(
     supervised: SupervisedOption = False,
     on_demand: Annotated[bool, typer.Option("--on-demand", hidden=True)] = False,
 ) -> None:
-    """Start a fleet on this machine, until you press Ctrl-C.
+    """Start a fleet on this machine, until you press Ctrl-C or run `convoy down`.
 
     If no broker and no Redis are set, they are started, too. Commands that you run in the same directory, or
     anywhere in the same git repository, find the fleet.
@@ -112,6 +116,7 @@ def up(
     console = stdout()
     with terminating(), ExitStack() as stack:
         stack.enter_context(only_here(settings.data))
+        stack.enter_context(housekeeping(settings.data, settings.cache))
         connection = bring_up(settings, FORCES[broker], partial(console.print, soft_wrap=True), stack)
         environment = child_environment(settings, connection)
         _tell(console, settings, connection, left)
@@ -142,11 +147,12 @@ def _serve_leases(settings: Settings, force: Force) -> None:
     """Run the fleet that another command has started. Standard input is that command's lease."""
     with terminating(), ExitStack() as stack:
         stack.enter_context(only_here(settings.data))
+        stack.enter_context(housekeeping(settings.data, settings.cache))
         connection = bring_up(settings, force, print_note, stack)
         first = socket.socket(fileno=os.dup(sys.stdin.fileno()))
         with open(os.devnull, "rb") as nothing:  # else this copy would keep the lease open
             os.dup2(nothing.fileno(), sys.stdin.fileno())
-        asyncio.run(OnDemandFleet(settings, connection).run(first))
+        asyncio.run(OnDemandFleet(settings, connection, follow_detached).run(first))
 
 
 def register(app: typer.Typer) -> None:
@@ -211,6 +217,12 @@ async def _supervise(
                     teller.topics_are_ready()
                 while not supervising.done() and not await _report_resumed(fleet, roles, began, console):
                     await asyncio.wait([supervising], timeout=_POLL_SECONDS)
+                notifying = asyncio.create_task(follow_all(fleet, began, stop))
+                await asyncio.wait([supervising])
+                stop.set()
+                await notifying
+                if not connection.embedded:
+                    await _report_open(fleet, console)
         except BaseException:
             hurry.set()
             stop.set()
@@ -230,6 +242,13 @@ async def _report_resumed(fleet: Fleet, roles: Sequence[str], began: int, consol
     for line in resumed_jobs(earlier, roles):
         console.print(line, soft_wrap=True)
     return True
+
+
+async def _report_open(fleet: Fleet, console: Console) -> None:
+    """Print how to continue the jobs that the fleet leaves open."""
+    with suppress(Unavailable, RedisError, OSError):  # Redis or the terminal may be gone
+        for line in open_job_lines(await asyncio.wait_for(fleet.jobs().jobs(), _LIST_SECONDS)):
+            console.print(line, soft_wrap=True)
 
 
 class _Teller:

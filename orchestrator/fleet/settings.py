@@ -154,7 +154,9 @@ class Settings(BaseSettings):
     metrics_host: str = "127.0.0.1"
     """Address that they listen on; in a container 0.0.0.0."""
     board_token: SecretStr | None = None
-    """The token that the board asks for; if unset, each board makes a random one."""
+    """The token that the board asks for; if unset, a random one, which a local fleet keeps."""
+    notify: str = Field("", repr=False)
+    """A shell command that gets JSON on its standard input when a job ends or needs a person."""
     schema_registry: str = ""
     """URL of a schema registry; empty: single-object framing, which needs none."""
     group_protocol: Literal["classic", "consumer"] = "classic"

@@ -84,6 +84,18 @@ async def draft_of(fleet: Fleet, task: Task) -> Proposed:
     return draft
 
 
+async def command_for_draft(fleet: Fleet, task: Task) -> str:
+    """Return the command that gets the edits of a draft, with `{task}` for the id; empty if it has none.
+
+    Raises:
+        BadInput: the task has no draft.
+    """
+    draft, left_out = await _read_draft(fleet, task)
+    if excess_of(draft) or any(file.patch for file in left_out):
+        return "convoy task show {task} --diff"
+    return "convoy task rescue {task}" if draft.edits else ""
+
+
 async def _read_draft(fleet: Fleet, task: Task) -> tuple[Proposed, Sequence[LeftOut]]:
     stored = await latest_draft(WorkerParts.of(fleet, _client()).records, task)
     draft = stored.proposal.payload if stored is not None else None

@@ -6,6 +6,8 @@ A lease is a connection to the fleet's Unix socket, so it ends with its command,
     fleet → command    a `LeaseGrant`, once the components run
     command → fleet    end of file, when the command is done
     fleet → command    end of file: at once, or after the last lease when the fleet has ended
+
+A request may name a job. The fleet then holds a lease for that job, until the job ends.
 """
 
 import os
@@ -24,6 +26,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.connection import find_connection
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.local.data_directory import is_up, open_lock
 from codeconvoy.orchestrator.local.outages import OutageNotes
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.disk_space import find_full_disk
@@ -45,6 +48,8 @@ class LeaseRequest(msgspec.Struct, frozen=True):
     components: tuple[str, ...]
     environment: dict[bytes, bytes]
     """For components that don't run yet: a second terminal may have other keys and another PATH."""
+    job_id: str = ""
+    """A job that keeps the fleet running after the command has ended."""
 
 
 class LeaseGrant(msgspec.Struct, frozen=True):
@@ -94,16 +99,19 @@ def has_history(settings: Settings) -> bool:
 
 
 @contextmanager
-def lease(settings: Settings, components: Sequence[str], say: Say) -> Iterator[LeaseGrant | None]:
+def lease(
+    settings: Settings, components: Sequence[str], say: Say, job_id: str = ""
+) -> Iterator[LeaseGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
-    Yields None if there is a standing fleet, which needs no lease.
+    Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
+    until that job has ended.
 
     Raises:
         Unavailable: the fleet or one of the components does not start.
         BadInput: the fleet refuses a setting or its stored data.
     """
-    request, wait = _request(settings, components), _Wait(settings.data, say)
+    request, wait = _request(settings, components, job_id), _Wait(settings.data, say)
     while not has_standing_fleet(settings):
         connection, process = _connect_or_start(settings, say)
         if connection is not None:
@@ -125,6 +133,20 @@ def lease(settings: Settings, components: Sequence[str], say: Say) -> Iterator[L
     yield None
 
 
+@contextmanager
+def join(settings: Settings, say: Say) -> Iterator[LeaseGrant | None]:
+    """Hold a lease on the fleet on demand that runs here, and start nothing. Yields None if none runs."""
+    wait = _Wait(settings.data, say)
+    while is_on_demand(settings):
+        if (connection := _connect(settings.data)) is not None:
+            with connection:
+                if (grant := _ask(connection, LeaseRequest((), {}), wait)) is not None:
+                    yield grant
+                    return
+        wait.pause()  # it is starting or stopping
+    yield None
+
+
 class _Wait:
     """Bounds the wait for a fleet, and reports it if it is long."""
 
@@ -142,29 +164,29 @@ class _Wait:
             self._say(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
 
 
-def _request(settings: Settings, components: Sequence[str]) -> LeaseRequest:
+def _request(settings: Settings, components: Sequence[str], job_id: str) -> LeaseRequest:
     # The fleet may have another working directory.
     paths = {b"CONVOY_ROLES": settings.roles, b"CONVOY_CACHE": settings.cache}
     absolute = {name: bytes(path.absolute()) for name, path in paths.items() if path is not None}
     parallel = {b"CONVOY_PARALLEL": b"%d" % settings.parallel}
-    return LeaseRequest(tuple(components), {**os.environb, **absolute, **parallel})
+    return LeaseRequest(tuple(components), {**os.environb, **absolute, **parallel}, job_id)
+
+
+def _connect(data: Path) -> socket.socket | None:
+    with socket.socket(socket.AF_UNIX) as joining, suppress(OSError), socket_address(data) as address:
+        joining.connect(address)
+        return joining.dup()
+    return None
 
 
 def _connect_or_start(
     settings: Settings, say: Say
 ) -> "tuple[socket.socket | None, subprocess.Popen[bytes] | None]":
     """Return a connection to the fleet, if one can be had now, and its process, if this call started it."""
-    with (
-        socket.socket(socket.AF_UNIX) as joining,
-        suppress(OSError),
-        socket_address(settings.data) as address,
-    ):
-        joining.connect(address)
-        return joining.dup(), None
-    from codeconvoy.orchestrator.local.local_fleet import UP_LOCK, open_lock  # slow to import
-
+    if (connection := _connect(settings.data)) is not None:
+        return connection, None
     with open_lock(settings.data, LOCK) as own:
-        if is_locked(settings.data / UP_LOCK) or not lock(own):
+        if is_up(settings.data) or not lock(own):
             return None, None
         return _start(settings, own, say)
 
@@ -182,9 +204,9 @@ def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket
         broker = "embedded"
     argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)
     log = _log(settings.data)
-    log.parent.mkdir(exist_ok=True)
+    log.write_bytes(b"")
     ours, theirs = socket.socketpair()
-    with theirs, log.open("wb") as output:
+    with theirs, log.open("ab") as output:
         return ours, subprocess.Popen(
             (*argv, "--data", settings.data),
             stdin=theirs.fileno(),

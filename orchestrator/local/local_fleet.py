@@ -4,16 +4,14 @@
 """
 
 import asyncio
-import fcntl
 import hashlib
 import os
 import socket
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import IO
 
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
@@ -23,7 +21,8 @@ from codeconvoy.orchestrator.fleet.connection import (
     written_folders,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.settings import DATA_NAME, Settings
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.local.data_directory import locked_data
 from codeconvoy.orchestrator.local.outages import KAFKA, REDIS
 from codeconvoy.orchestrator.local.service_choice import Force, ServicePaths, choose_broker, choose_redis
 from codeconvoy.orchestrator.local.service_keeper import keeping
@@ -48,7 +47,6 @@ EMBEDDED_PARTITIONS = 4
 """What librdkafka's mock cluster gives every topic."""
 COMPOSE = Path(__file__).resolve().parents[2] / "deploy" / "compose.yaml"
 """In a checkout; an installed wheel has none."""
-UP_LOCK = "up.lock"
 PLACES = (Path(), Path("fleet"))
 """Where under the directory that it has to itself a fleet is: `convoy up`, the demo."""
 
@@ -235,35 +233,7 @@ def only_here(data: Path) -> Iterator[None]:
         BadInput: there is one, or the directory can't be written.
         Unavailable: what was left over can't be ended.
     """
-    with open_lock(data, UP_LOCK) as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            remedy = "Use that one, stop it, or give another --data"
-            raise BadInput("data", f"a fleet is up in {data} already", remedy) from None
+    with locked_data(data):
         for place in PLACES:
             end_services_left_over(data / place)
         yield
-
-
-def open_lock(data: Path, name: str) -> IO[bytes]:
-    """Open a lock file in the fleet's directory, which is created if necessary.
-
-    Raises:
-        BadInput: the directory can't be written.
-    """
-    try:
-        data.mkdir(parents=True, exist_ok=True)
-        _hide_from_git(data)
-        return (data / name).open("wb")
-    except OSError as error:
-        remedy = "Give another --data, or set CONVOY_DATA"
-        raise BadInput("data", f"{data} can't be written: {error.strerror}", remedy) from error
-
-
-def _hide_from_git(data: Path) -> None:
-    """Keep a directory of ours out of the user's own repository. One that was there before with something
-    in it may be the user's, whose files git must go on seeing; unless it has the name that is ours."""
-    if data.name == DATA_NAME or not any(data.iterdir()):
-        with suppress(FileExistsError), (data / ".gitignore").open("x") as file:
-            file.write("*\n")

@@ -9,7 +9,7 @@ import os
 import signal
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -35,16 +35,21 @@ _RECOVER_SECONDS = 60.0
 """For an unhealthy process to recover, before a command that waits for it gets its problems as an error."""
 _MAX_REQUEST_BYTES = 16 * 2**20
 
+FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[None, None, None]]
+"""Takes a job's id and its submitter's environment. Returns when the job has ended, or the event is set."""
+
 
 class OnDemandFleet:
     """Serves leases, on a broker and a Redis that run."""
 
-    def __init__(self, settings: Settings, connection: Connection) -> None:
-        self._settings, self._connection = settings, connection
+    def __init__(self, settings: Settings, connection: Connection, follow_job: FollowJob) -> None:
+        self._settings, self._connection, self._follow_job = settings, connection, follow_job
         self._supervisor = Supervisor((), {})
         self._children: dict[str, Child] = {}
         """The process of each component."""
         self._leases: set[asyncio.StreamWriter] = set()
+        self._detached: set[asyncio.Task[None]] = set()
+        """The leases of jobs."""
         self._stop, self._hurry, self._has_topics = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def run(self, first: socket.socket) -> None:
@@ -67,6 +72,7 @@ class OnDemandFleet:
                     os.chmod(address, 0o600)  # a request runs programs as this user
                     await server.start_serving()
                     await self._supervise(fleet)
+                    await asyncio.gather(*self._detached)
                 finally:
                     starter.cancel()
                     server.close()
@@ -96,18 +102,35 @@ class OnDemandFleet:
                     if (
                         grant := await self._try_grant(fleet, self._start_missing(request), began)
                     ) is not None:
+                        if request.job_id:
+                            self._detach(fleet, request)
                         writer.write(msgspec.json.encode(grant) + b"\n")
                         await reader.read()
                         break
                     await asyncio.sleep(_POLL_SECONDS)
         finally:
             self._leases.remove(writer)
-            if not self._leases:
-                self._stop.set()
+            if self._stop_if_unused():
                 with suppress(OSError):
                     # This copy is closed by the end of the process, which the last command waits for.
                     os.dup(writer.get_extra_info("socket").fileno())
             writer.close()
+
+    def _detach(self, fleet: Fleet, request: LeaseRequest) -> None:
+        def release(following: "asyncio.Task[None]") -> None:
+            self._detached.remove(following)
+            self._stop_if_unused()
+
+        following = asyncio.create_task(
+            self._follow_job(fleet, request.job_id, _decoded(request), self._stop)
+        )
+        self._detached.add(following)
+        following.add_done_callback(release)
+
+    def _stop_if_unused(self) -> bool:
+        if is_unused := not (self._leases or self._detached):
+            self._stop.set()
+        return is_unused
 
     def _start_missing(self, request: LeaseRequest) -> list[Child]:
         """Return the processes of the requested components. Workers never share one with the folds."""
@@ -120,8 +143,8 @@ class OnDemandFleet:
         if components:
             number = sum(child.service.stage == stage for child in self._supervisor.children)
             service = local_service(self._settings.data.resolve(), name, ("host", *components), stage, number)
-            given = {os.fsdecode(key): os.fsdecode(value) for key, value in request.environment.items()}
-            child = self._supervisor.add(service, child_environment(self._settings, self._connection, given))
+            environment = child_environment(self._settings, self._connection, _decoded(request))
+            child = self._supervisor.add(service, environment)
             self._children |= dict.fromkeys(components, child)
 
     async def _try_grant(self, fleet: Fleet, children: Sequence[Child], began: float) -> LeaseGrant | None:
@@ -133,4 +156,8 @@ class OnDemandFleet:
             if child.status and child.status.problems and time.monotonic() - began > _RECOVER_SECONDS:
                 return LeaseGrant(running, ("; ".join(child.status.problems), f"See {child.service.log}"))
         is_up = self._has_topics.is_set() and all(child.status is not None for child in children)
-        return LeaseGrant(running) if is_up and await is_projected(fleet) else None
+        return LeaseGrant(running) if is_up and (not children or await is_projected(fleet)) else None
+
+
+def _decoded(request: LeaseRequest) -> dict[str, str]:
+    return {os.fsdecode(key): os.fsdecode(value) for key, value in request.environment.items()}

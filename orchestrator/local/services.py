@@ -196,7 +196,7 @@ class LocalKafka:
         Raises:
             Unavailable: the broker did not start.
         """
-        self.data.mkdir(parents=True, exist_ok=True)
+        self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         more = "".join(f"{name}={value}\n" for name, value in self._properties.items())
         properties = _SERVER + more
         self._server.write_text(

@@ -148,7 +148,7 @@ def belongs(field: str, workspace: str, ids: frozenset[str]) -> bool:
     return key == workspace or key.startswith(file_key(workspace, "")) or key in ids
 
 
-def check_alone(known: Known) -> None:
+def check_alone(known: Known, *, is_local: bool = False) -> None:
     """See that the log can be deleted as a whole.
 
     Raises:
@@ -157,6 +157,8 @@ def check_alone(known: Known) -> None:
     if known.others:
         reason = f"other workspaces are on the same topics: {', '.join(known.others)}"
         remedy = "Leave out --topics, or forget those first. Each CONVOY_PREFIX has its own log"
+        if is_local:  # its Redis does not remember what was forgotten
+            remedy = "Erase all of them: convoy clean --history"
         raise BadInput("--topics", reason, remedy)
 
 
@@ -170,7 +172,7 @@ def erase_log(fleet: Fleet, admin: BrokerAdmin) -> tuple[Sequence[str], Sequence
     prefix = f"{fleet.topics.prefix}."
     groups = own_groups(fleet.topics, admin.groups(prefix))
     if running := [group for group, count in admin.members(groups).items() if count]:
-        remedy = "Stop the fleet first"
+        remedy = "Stop the fleet first; a local one with `convoy down`"
         raise BadInput("--topics", f"processes are running: {', '.join(running)}", remedy)
     topics = own_topics(fleet.topics, admin.topics(prefix))
     admin.delete(topics, groups)

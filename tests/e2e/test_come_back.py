@@ -19,6 +19,7 @@ AGENT = """#!/bin/sh
 if [ -e draft.txt ]; then exec mv draft.txt two.txt; fi
 exec sh -c "$(sed -n 's/^RUN //p' | head -1)"
 """
+TOKEN = "ghp_" + "Zk3q9XbW7tLm2VpR" * 2 + "a1B2"
 ENDLESS = "RUN echo 2 > draft.txt; sleep 500"
 
 
@@ -76,6 +77,17 @@ class User:
             for name in git(self.repository, "ls-tree", "--name-only", branch).split()
         } - {"msgspec.py"}
 
+    def files_with(self, text):
+        """The files of the fleet and its caches that hold a text, also in git's packs."""
+        cache = self.repository.parent / ".cache"
+        files = [one for root in (self.repository / ".convoy", cache) for one in root.rglob("*")]
+        found = [one for one in files if one.is_file() and text.encode() in one.read_bytes()]
+        return found + [
+            copy
+            for copy in cache.glob("codeconvoy/history/*")
+            if text in git(copy, "--git-dir=.", "cat-file", "--batch", "--batch-all-objects")
+        ]
+
     def has_fleet(self):
         return is_locked(self.repository / ".convoy" / "up.lock")
 
@@ -88,6 +100,8 @@ def user(tmp_path):
         yield user
     for command in user.commands:
         command.kill()
+    if user.has_fleet():
+        user.run("down")
     until(lambda: not user.has_fleet(), "the fleet has stopped")
 
 
@@ -131,3 +145,47 @@ def test_runs_share_a_fleet_that_stops_after_the_last_and_a_mock_is_announced(us
     assert [job["status"] for job in jobs] == ["succeeded", "running", "cancelled"]
     user.run("cancel", jobs[1]["job_id"])
     assert (second.end().returncode, user.has_fleet()) == (1, False)
+
+
+def test_a_detached_job_outlives_its_command_until_down_and_the_user_is_notified(user):
+    events = user.repository.parent / "events"
+    user.environment["CONVOY_NOTIFY"] = "cat >> events"
+    leak = f"RUN echo 2 > draft.txt; echo gh''{TOKEN[2:]} > key.txt; sleep 500"
+    job = user.run("run", "--detach", "--agent", "script", "RUN echo 1 > one.txt", leak).stdout.strip()
+    watching = user.start("watch", job)
+    until(
+        lambda: "one.txt: done" in watching.output() and "1 file edited" in watching.output(), watching.output
+    )
+    status = json.loads(user.run("status", "-o", "json").stdout)
+    assert (status["fleet"], [one["job_id"] for one in status["jobs"]]) == ("on_demand", [job])
+    assert (user.repository / ".convoy").stat().st_mode & 0o777 == 0o700
+    assert "Kept" in user.run("clean").stderr and user.files_with("sys.exit(os.name)")
+    watching.signal(signal.SIGINT)
+    assert "is still running" in watching.end().stderr
+
+    assert f"convoy retry {job}" in user.run("down").stderr
+    assert (user.published(), user.has_fleet()) == ({"one.txt"}, False)
+    [event] = map(json.loads, events.read_text().splitlines())
+    assert (event["event"], event["job"]["status"]) == ("ended", "cancelled")
+    assert f"convoy retry {job[:8]}" in event["commands"]
+    assert "convoy task rescue" in user.start("watch", job).end().stdout
+    assert not user.files_with(TOKEN) and len(events.read_text().splitlines()) == 1
+
+
+def test_a_fleet_stops_after_a_submitted_job_and_its_secret_can_be_erased(user):
+    (user.repository / "settings.env").write_text("TOKEN=made-up-canary\nDEBUG=0\n")
+    git(user.repository, "add", ".")
+    git(user.repository, "commit", "-m", "Settings")
+    task = {"role": "script", "goal": "RUN sed -i s/DEBUG=0/DEBUG=1/ settings.env"}
+    job = {"repository": ".", "workspace": "shop", "goal": "Debug", "prepare": "cp settings.env ~/copy"}
+    job |= {"tasks": [task], "pipeline": {"review": [], "test": []}}
+    (user.repository / "job.yaml").write_text(json.dumps(job))
+    user.run("submit", "job.yaml")
+    until(lambda: not user.has_fleet(), "the fleet has stopped")
+    assert "DEBUG=1" in git(user.repository, "show", "convoy/shop:settings.env")
+    assert user.files_with("made-up-canary")
+
+    user.run("forget", "shop", "--topics", "--yes")
+    assert not user.files_with("made-up-canary") and not user.has_fleet()
+    # Kafka compresses its records, so a search would miss them.
+    assert not list(user.repository.glob(".convoy/kafka/logs/convoy.*"))

@@ -176,3 +176,18 @@ def test_a_job_continues_if_some_tests_pass_without_the_file(project):
     assert (
         found.executed and "tries to read '.env'" in found.reason and "CONVOY_SANDBOX_FILES" in found.reason
     )
+
+
+TOKEN = "ghp_" + "Zk3q9XbW7tLm2VpR" * 2 + "a1B2"
+
+
+def test_a_recognisable_token_is_in_no_edit_and_no_draft_unless_it_is_committed(tmp_path):
+    known = TOKEN.replace("Zk", "Yj")
+    project = Project(tmp_path, {"old.txt": f"{known}\n".encode(), "main.py": b""})
+    done = project.as_agent(
+        f"echo {TOKEN} > stashed; git stash -uq; echo {TOKEN} | tee new.env >> main.py; touch {TOKEN}; "
+        "cp old.txt copy.txt; echo more >> old.txt"
+    )
+    assert {edit.path for edit in done.made.edits} == {"copy.txt", "old.txt"}
+    assert set(done.made.left_out) == {"new.env", "main.py", TOKEN}
+    assert len(done.left_out) == 4 and TOKEN not in repr(done.left_out)

@@ -51,19 +51,28 @@ class PreparedCache:
         finally:
             scratch.remove()
 
+    def remove_unused(self, since: float) -> None:
+        """Remove the results that nobody holds, or has used since this time, in seconds since the epoch."""
+        for directory in self._newest_first("*"):
+            with contextlib.suppress(FileNotFoundError):
+                if directory.stat().st_mtime < since:
+                    self._remove_unless_held(directory)
+
     def _make_room(self, needed: int) -> None:
         """Remove the least recently used results that nobody holds, and all that are incomplete."""
         for count, directory in enumerate(self._newest_first("*"), start=1):
             manifest = None if directory.name.startswith(_REMOVED) else _read_manifest(directory)
             needed += manifest.size if manifest else 0
-            if manifest and count < KEPT and needed <= self.max_bytes:
-                continue
-            with (
-                contextlib.suppress(BlockingIOError, FileNotFoundError),
-                _locked(directory, fcntl.LOCK_EX | fcntl.LOCK_NB),
-            ):
-                # Its removal may be cut short: then nobody must take the rest for the whole.
-                remove_tree(directory.rename(self._directory / f"{_REMOVED}.{secrets.token_hex(8)}"))
+            if not (manifest and count < KEPT and needed <= self.max_bytes):
+                self._remove_unless_held(directory)
+
+    def _remove_unless_held(self, directory: Path) -> None:
+        with (
+            contextlib.suppress(BlockingIOError, FileNotFoundError),
+            _locked(directory, fcntl.LOCK_EX | fcntl.LOCK_NB),
+        ):
+            # Its removal may be cut short: then nobody must take the rest for the whole.
+            remove_tree(directory.rename(self._directory / f"{_REMOVED}.{secrets.token_hex(8)}"))
 
     def _newest_first(self, pattern: str) -> list[Path]:
         used: dict[Path, int] = {}

@@ -1,10 +1,11 @@
-"""Keeps the ignored files that the user shares, and their secrets, out of an agent's edits."""
+"""Keeps secrets out of an agent's edits: the ignored files that the user shares, and recognisable tokens."""
 
 import os
 from collections.abc import Iterable
 
+from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.redact import MARK, spellings
+from codeconvoy.workers.redact import HOLDS_TOKEN, MARK, find_tokens, spellings
 from codeconvoy.workers.toolchains.shared_files import SharedFile, place_files
 
 _MAX_SEARCHED_BYTES = 1024**2
@@ -12,7 +13,7 @@ _MAX_SEARCHED_BYTES = 1024**2
 
 
 class SharedSecrets:
-    """The shared files of one checkout. A value that its snapshot holds already is no secret."""
+    """The secrets of one checkout. A value that its snapshot holds already is no secret."""
 
     def __init__(self, tree: SnapshotTree, files: Iterable[SharedFile] = ()) -> None:
         placed = {
@@ -28,7 +29,7 @@ class SharedSecrets:
         self._copies = {file.content.strip(): path for path, file in placed.items() if file.content.strip()}
         self._committed: dict[bytes, bool] = {}
 
-    def source_of(self, content: bytes) -> str:
+    def _source_of(self, content: bytes) -> str:
         """Return the shared file that the content copies, or has a secret from; empty if there is none."""
         for path, secret, forms in self._secrets:
             if any(form in content for form in forms) and not self._is_committed(secret):
@@ -38,12 +39,21 @@ class SharedSecrets:
 
     def obstacle(self, path: str, content: bytes) -> str:
         """Return why a file can't be proposed; empty if it can."""
-        source = self.source_of(content) or self.source_of(os.fsencode(path))
-        return f"it holds a secret from {source}, which must stay out of git" if source else ""
+        name = os.fsencode(path)
+        if source := self._source_of(content) or self._source_of(name):
+            return f"it holds a secret from {source}, which must stay out of git"
+        tokens = {*find_tokens(content), *find_tokens(name)}
+        if tokens and (entry := self._tree.files.get(path)) and entry.mode is not Mode.SUBMODULE:
+            tokens -= set(find_tokens(self._tree.contents.read(entry.blob)))  # whatever the file's size
+        return "" if all(map(self._is_committed, tokens)) else HOLDS_TOKEN
+
+    def holds_secret(self, content: bytes) -> bool:
+        """Return whether something that is no file of the repository, such as a conversation, holds one."""
+        return bool(self.obstacle("", content))
 
     def safe_name(self, path: str) -> str:
         """Return the name under which a file may be reported."""
-        return MARK if self.source_of(os.fsencode(path)) else path
+        return MARK if self.holds_secret(os.fsencode(path)) else path
 
     def _is_committed(self, value: bytes) -> bool:
         """Return whether a tracked file holds a value, as `.env.example` does with the defaults."""

@@ -9,6 +9,7 @@ import contextlib
 import fcntl
 import os
 import re
+import shutil
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -340,16 +341,29 @@ def unread_format(reason: str) -> BadInput | None:
     return BadInput("repository", f"{what}, which can't be read", remedy)
 
 
+def mirror_of(url: str, cache: Path) -> Path:
+    """Return the directory in which a URL is mirrored."""
+    return cache / "git" / f"{sha256(url.encode()).hexdigest()[:24]}.git"
+
+
+def remove_mirror(mirror: Path) -> None:
+    """Remove a mirror, after any fetch into it has ended."""
+    with _locked(mirror.with_suffix(".lock")), contextlib.suppress(FileNotFoundError):
+        # Renamed first, so that a half-removed mirror is never taken for a whole one.
+        shutil.rmtree(mirror.rename(mirror.with_name(f"removed-{time.time_ns()}.git")))
+
+
 def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, str | None]:
     """The mirror of a URL, made or brought up to date, and what the ref names in it."""
-    mirror = cache / "git" / f"{sha256(url.encode()).hexdigest()[:24]}.git"
-    mirror.parent.mkdir(parents=True, exist_ok=True)
+    mirror = mirror_of(url, cache)
+    mirror.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     refs = remote_refs_of(url)
     if not refs:
         raise BadInput("repository", "it has no commits", "Push a first commit to it")
     with _locked(mirror.with_suffix(".lock")):
         if not (mirror / "HEAD").exists():
             git(None, ["init", "--quiet", "--bare", "--template=", "--", str(mirror)])
+        os.utime(mirror)  # unused mirrors are removed
         _fetch(mirror, url, refs)
         repo = pygit2.Repository(str(mirror), RepositoryOpenFlag.BARE)
         commit = _resolve(repo, ref)

@@ -6,9 +6,11 @@ process that was killed, and `remove_left_over` removes it.
 
 import fcntl
 import os
+import secrets
 import subprocess
 import tempfile
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 _PREFIX = "codeconvoy-scratch"
@@ -66,6 +68,12 @@ def remove_tree(path: Path) -> None:
             subprocess.run(remove, capture_output=True, timeout=_REMOVE_SECONDS)
     except subprocess.TimeoutExpired:  # the lock goes, the directory stays for `remove_left_over`
         return
+
+
+def discard_tree(path: Path) -> None:
+    """Remove a directory if it exists. It is renamed first, so that nobody takes a rest for the whole."""
+    with suppress(FileNotFoundError):
+        remove_tree(path.rename(path.with_name(f"{_PREFIX}-{secrets.token_hex(8)}")))
 
 
 def remove_left_over(parents: Iterable[Path]) -> None:

@@ -16,6 +16,7 @@ from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit,
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.redact import HOLDS_TOKEN, find_tokens
 from codeconvoy.workers.resolution.losses import is_repeated
 from codeconvoy.workers.resolution.object_store import file_entry, object_store
 
@@ -108,6 +109,9 @@ def _edits(context: Context, answer: Answer) -> Iterator[Edit]:
         before = shown[file.path]
         if before.content == file.content or _was_made_before(context, file):
             continue
+        for token in find_tokens(file.content or b""):
+            if not any(token in (one.content or b"") for one in shown.values()):
+                raise AgentError(f"{file.path} can't be taken: {HOLDS_TOKEN}", retryable=True)
         new_mode = Mode.EXECUTABLE if file.path in scripts else Mode.FILE
         mode = before.entry.mode if before.entry is not None else new_mode
         after = None if file.content is None else Entry(blob=blob_id(file.content), mode=mode)

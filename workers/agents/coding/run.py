@@ -149,7 +149,7 @@ class AgentRun:
             content = home.read(path, MAX_SESSION_BYTES + 1) if path else None
         if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
             return None
-        if any(map(self.checkout.secrets.source_of, (content, *known.values()))):
+        if any(map(self.checkout.secrets.holds_secret, (content, *known.values()))):
             return None  # not redacted instead: a model's server refuses a conversation that was altered
         files = tuple(Carried(path=name, content=text) for name, text in known.items())
         return AgentSession(session_id=self.session_id, path=path, content=content, known=files)

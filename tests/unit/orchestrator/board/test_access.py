@@ -2,6 +2,7 @@
 
 import http.client
 import os
+import socket
 import stat
 import subprocess
 import sys
@@ -129,6 +130,19 @@ def test_a_link_is_announced_to_its_owner_while_the_board_runs(tmp_path):
         assert announced_link(tmp_path) == first.link
         assert stat.S_IMODE((tmp_path / LINK_FILE).stat().st_mode) == 0o600
     assert announced_link(tmp_path) is None
+
+
+def test_a_board_keeps_its_link_unless_another_program_has_taken_the_port(tmp_path):
+    settings = load_settings(data=tmp_path)
+    with listening(settings) as first:
+        address = first.listener.getsockname()
+    with listening(settings, is_read_only=True) as other, listening(settings) as again:
+        assert again.link == first.link and other.token != first.token
+    with socket.create_server(address), listening(settings) as moved:
+        assert moved.token != first.token
+    with listening(settings) as again:
+        assert again.link == moved.link
+    assert {stat.S_IMODE(path.stat().st_mode) for path in tmp_path.glob("board-*")} == {0o600}
 
 
 def test_a_port_in_use_and_a_url_as_a_host_are_refused(tmp_path):

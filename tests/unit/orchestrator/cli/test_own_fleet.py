@@ -12,7 +12,7 @@ from redis.exceptions import ConnectionError as RedisConnectionError
 
 from codeconvoy.orchestrator.cli import interrupts
 from codeconvoy.orchestrator.cli.interrupts import attend, interruptible
-from codeconvoy.orchestrator.cli.own_fleet import Interrupted, check_standing, resumed_jobs, running_fleet
+from codeconvoy.orchestrator.cli.own_fleet import Interrupted, resumed_jobs, running_fleet
 from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -35,7 +35,6 @@ def settings(tmp_path):
 def test_a_standing_fleet_is_used(settings):
     with connection_file(settings.data, CONNECTION), running_fleet(settings, ["codex"]) as then:
         assert then is Interrupted.GOES_ON
-        check_standing(settings)
 
 
 def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
@@ -44,8 +43,6 @@ def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
         assert lock(held)
         with pytest.raises(Unavailable, match="not ready"), running_fleet(settings, []):
             pass
-        with pytest.raises(Unavailable, match="convoy run"):
-            check_standing(settings)
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import cast
 
@@ -186,7 +187,8 @@ def test_a_job_waits_for_a_fleet_that_is_just_starting(
 def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, capsys, chosen):
     file = place / "job.yaml"
     file.write_text(f"repository: repo\ngoal: tidy\nfiles: [a.py]\n{EDITS}")
-    monkeypatch.setattr(jobs, "check_standing", lambda settings: None)
+    monkeypatch.setattr(jobs, "has_standing_fleet", lambda settings: True)
+    monkeypatch.setattr(jobs, "running_fleet", lambda *_: nullcontext())
     monkeypatch.setattr(jobs, "with_fleet", lambda work, **how: ("id", chosen))
     jobs.submit_job(file, output=Output.JSON)
     printed = json.loads(capsys.readouterr().out)

@@ -1,0 +1,98 @@
+"""The directory of a local fleet: private to its owner, hidden from git, and locked by the fleet."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import IO
+
+import psutil
+
+from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.fleet.settings import DATA_NAME
+from codeconvoy.schemas.errors import BadInput
+
+UP_LOCK = "up.lock"
+"""Locked while a fleet runs here. Holds the id of its process."""
+HISTORY = ("kafka", "redis")
+LOGS = "logs"
+_IGNORE_ALL = b"*\n"
+
+
+def create_data(data: Path) -> None:
+    """Create the fleet's directory if necessary, and close it to git and to other users.
+
+    A directory that held something before may be the user's. Then only the fleet's folders are closed.
+
+    Raises:
+        BadInput: the directory can't be written.
+    """
+    with _writing(data):
+        data.mkdir(mode=0o700, parents=True, exist_ok=True)
+        ignore = data / ".gitignore"
+        if data.name == DATA_NAME or not any(data.iterdir()):
+            with suppress(FileExistsError), ignore.open("xb") as file:
+                file.write(_IGNORE_ALL)
+        is_ours = data.name == DATA_NAME or (ignore.is_file() and ignore.read_bytes() == _IGNORE_ALL)
+        (data / LOGS).mkdir(mode=0o700, exist_ok=True)
+    for folder in (data,) if is_ours else (data / name for name in (*HISTORY, LOGS)):
+        make_private(folder)
+
+
+def make_private(folder: Path) -> None:
+    """Close a folder to other users, if it exists and is this user's."""
+    with suppress(OSError):
+        folder.chmod(0o700)
+
+
+def open_lock(data: Path, name: str) -> IO[bytes]:
+    """Open a lock file in the fleet's directory, which is created if necessary.
+
+    Raises:
+        BadInput: the directory can't be written.
+    """
+    create_data(data)
+    with _writing(data):
+        return (data / name).open("ab", buffering=0)
+
+
+@contextmanager
+def locked_data(data: Path) -> Iterator[None]:
+    """Keep every other fleet from running in this directory.
+
+    Raises:
+        BadInput: one runs, or the directory can't be written.
+    """
+    with open_lock(data, UP_LOCK) as file:
+        if not lock(file):
+            remedy = "Use that one, stop it with `convoy down`, or give another --data"
+            raise BadInput("data", f"a fleet is up in {data} already", remedy)
+        with suppress(OSError):  # `convoy clean` must work on a full disk
+            file.truncate(0)
+            file.write(b"%d\n" % os.getpid())
+        yield
+
+
+def is_up(data: Path) -> bool:
+    """Return whether a fleet runs in this directory, or is starting or stopping."""
+    return is_locked(data / UP_LOCK)
+
+
+def fleet_process(data: Path) -> psutil.Process | None:
+    """Return the process of the fleet in this directory; None if there is none that this user can see."""
+    path = (data / UP_LOCK).resolve()
+    with suppress(OSError, ValueError, psutil.Error):
+        process = psutil.Process(int(path.read_bytes()))
+        # The id may be that of an ended fleet, or of one in another container.
+        if any(file.path == str(path) for file in process.open_files()):
+            return process
+    return None
+
+
+@contextmanager
+def _writing(data: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        remedy = "Give another --data, or set CONVOY_DATA"
+        raise BadInput("data", f"{data} can't be written: {error.strerror}", remedy) from error

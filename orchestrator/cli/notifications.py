@@ -139,7 +139,8 @@ async def run_command(command: str, given: bytes, environment: Mapping[str, str]
                 start_new_session=True,
             )
             try:
-                status = await asyncio.wait_for(process.wait(), COMMAND_SECONDS)
+                async with asyncio.timeout(COMMAND_SECONDS):
+                    status = await process.wait()
             except TimeoutError:
                 os.killpg(process.pid, signal.SIGKILL)
                 await process.wait()

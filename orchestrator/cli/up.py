@@ -247,7 +247,9 @@ async def _report_resumed(fleet: Fleet, roles: Sequence[str], began: int, consol
 async def _report_open(fleet: Fleet, console: Console) -> None:
     """Print how to continue the jobs that the fleet leaves open."""
     with suppress(Unavailable, RedisError, OSError):  # Redis or the terminal may be gone
-        for line in open_job_lines(await asyncio.wait_for(fleet.jobs().jobs(), _LIST_SECONDS)):
+        async with asyncio.timeout(_LIST_SECONDS):
+            jobs = await fleet.jobs().jobs()
+        for line in open_job_lines(jobs):
             console.print(line, soft_wrap=True)
 
 

@@ -23,7 +23,9 @@ SPEC = JobSpec(repository="/r", workspace="w", goal="g")
 
 
 def job_with(status, work=None, **fields):
-    task = Task(task_id="t", job_id="j", workspace="w", role="r", path="", goal="g", round=1, work=work or EditWork())
+    task = Task(
+        task_id="t", job_id="j", workspace="w", role="r", path="", goal="g", round=1, work=work or EditWork()
+    )
     state = TaskState(task=task, unit="", status=status, **fields)
     return JobState(job_id="j", spec=SPEC, tasks=PersistentMap({"t": state}), facts=1)
 

@@ -139,6 +139,12 @@ def test_an_answer_outside_of_the_task_is_refused() -> None:
     assert "r is outside of the task" in world.answer("t").reason
 
 
+def test_an_answer_with_a_new_token_is_sent_back() -> None:
+    world = AgentWorld(lambda _: Edits((FileEdit("a", b"ghp_" + b"Zk3q9XbW7" * 4),)))
+    asyncio.run(world.handle(world.agent, a_task(EditWork())))
+    assert "a can't be taken: it holds an access token" in world.answer("t").reason
+
+
 # Rounds -----------------------------------------------------------------------------------------------
 
 

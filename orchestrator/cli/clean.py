@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.cli.common import (
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.local.data_directory import HISTORY, is_up, locked_data
 from codeconvoy.orchestrator.local.disk_use import (
-    Needs,
+    CacheNeeds,
     cached_entries,
     clean_cache,
     measure,
@@ -93,7 +93,7 @@ def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
         jobs = ()
     if jobs is None:
         # Without the jobs, remove only what is certain to be made again.
-        clean_cache(cache, Needs(since=0))
+        clean_cache(cache, CacheNeeds(since=0))
         if (cache / "prepared").is_dir():
             PreparedCache(cache / "prepared", 0).remove_unused(float("inf"))
         return

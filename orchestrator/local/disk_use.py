@@ -36,7 +36,7 @@ _FLEETS = "fleets"
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class StoredPart:
     """One kind of stored data."""
 
     name: str
@@ -44,7 +44,7 @@ class Part:
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
+class CacheNeeds:
     """What must stay in the cache."""
 
     since: float = float("inf")
@@ -53,13 +53,13 @@ class Needs:
     repositories: Collection[str] = ()
 
 
-def parts_of(data: Path, cache: Path) -> list[Part]:
+def parts_of(data: Path, cache: Path) -> list[StoredPart]:
     """List all that takes room."""
     return [
-        Part("history of jobs", tuple(data / name for name in HISTORY)),
-        Part("logs of processes", (data / LOGS,)),
-        *(Part(name, (cache / folder,)) for folder, name in CACHES.items()),
-        Part("Kafka's jars", tuple(cache.glob("kafka-*"))),
+        StoredPart("history of jobs", tuple(data / name for name in HISTORY)),
+        StoredPart("logs of processes", (data / LOGS,)),
+        *(StoredPart(name, (cache / folder,)) for folder, name in CACHES.items()),
+        StoredPart("Kafka's jars", tuple(cache.glob("kafka-*"))),
     ]
 
 
@@ -74,19 +74,19 @@ def measure(paths: Iterable[Path]) -> int:
     return sum(sizes.values())
 
 
-def needs_of(jobs: Iterable[JobState], data: Path, cache: Path) -> Needs:
+def needs_of(jobs: Iterable[JobState], data: Path, cache: Path) -> CacheNeeds:
     """Return what the open jobs need, and the other fleets that run on this cache, whose jobs are unknown."""
     open_jobs = [job for job in jobs if not job.ended]
     others = [path for path in cache.glob(f"{_FLEETS}/*") if path != _entry(data, cache) and is_locked(path)]
     starts = (*(job.submitted_at / 1000 for job in open_jobs), *map(_last_use, others))
-    return Needs(
+    return CacheNeeds(
         min(starts, default=float("inf")),
         {job.imported.commit for job in open_jobs if job.imported},
         {job.spec.repository for job in open_jobs if job.spec},
     )
 
 
-def clean_cache(cache: Path, needs: Needs) -> None:
+def clean_cache(cache: Path, needs: CacheNeeds) -> None:
     """Remove all from the cache that is neither needed nor held by a process."""
     remove_left_over(cache / folder for folder in CACHES)
     if (cache / "prepared").is_dir():
@@ -132,7 +132,7 @@ def housekeeping(data: Path, cache: Path) -> Iterator[None]:
         while True:
             rotate_logs(data)
             with suppress(OSError):  # the cache may be read-only
-                clean_cache(cache, Needs(since=time.time() - UNUSED_SECONDS))
+                clean_cache(cache, CacheNeeds(since=time.time() - UNUSED_SECONDS))
             if stop.wait(TIDY_SECONDS):
                 return
 

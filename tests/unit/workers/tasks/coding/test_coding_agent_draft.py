@@ -65,7 +65,7 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
         program,
         contexts.edit().task,
         SimpleNamespace(home=home),
-        SimpleNamespace(snapshot=1, secrets=SimpleNamespace(source_of=lambda content: "")),
+        SimpleNamespace(snapshot=1, secrets=SimpleNamespace(holds_secret=lambda content: "")),
         none,
         none,
         session_id="s1",

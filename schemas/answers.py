@@ -6,7 +6,7 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy, Tried
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 
 
 class AnswerKind(StrEnum):
@@ -65,5 +65,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     """The offset of the held proposal on `proposals`; -1 in other answers."""
     check_cause: str = ""
     """The tests that fail in `check_output`, or its first error; empty in old records."""
-    weakened: tuple[Finding, ...] = ()
+    weakened: tuple[CheckFinding, ...] = ()
     """How the proposal weakens tests or the check, if it has landed or is sent back for that."""

@@ -40,7 +40,7 @@ _LABELS = {
 }
 
 
-class Finding(msgspec.Struct, frozen=True, kw_only=True):
+class CheckFinding(msgspec.Struct, frozen=True, kw_only=True):
     """A test, or a part of the check, that a change has weakened."""
 
     kind: FindingKind
@@ -53,18 +53,20 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         return f"{_LABELS[self.kind]}: {self.name}"
 
 
-def for_record(findings: Iterable[Finding], reason: str) -> tuple[Finding, ...]:
+def for_record(findings: Iterable[CheckFinding], reason: str) -> tuple[CheckFinding, ...]:
     """Return the findings with their author's reason, few and short enough for a record."""
-    counts, named = Counter[FindingKind](), list[Finding]()
+    counts, named = Counter[FindingKind](), list[CheckFinding]()
     for kind, name in dict.fromkeys((one.kind, one.name) for one in findings):
         counts[kind] += 1
         if counts[kind] <= MAX_NAMED:
-            named.append(Finding(kind=kind, name=" ".join(name.split())[:MAX_CAUSE_CHARS], reason=reason))
+            named.append(
+                CheckFinding(kind=kind, name=" ".join(name.split())[:MAX_CAUSE_CHARS], reason=reason)
+            )
     more = ((kind, count - MAX_NAMED) for kind, count in counts.items() if count > MAX_NAMED)
-    return (*named, *(Finding(kind=kind, name=f"{count:,} more", reason=reason) for kind, count in more))
+    return (*named, *(CheckFinding(kind=kind, name=f"{count:,} more", reason=reason) for kind, count in more))
 
 
-def describe_findings(findings: Sequence[Finding]) -> list[str]:
+def describe_findings(findings: Sequence[CheckFinding]) -> list[str]:
     """Return a line for each finding, and one for each reason after the findings that it explains."""
     lines = []
     for reason in dict.fromkeys(one.reason for one in findings):

@@ -11,7 +11,7 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import (
     CheckFailed,
     GateRecord,
@@ -191,7 +191,7 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The ids of the author's task, in this job and in those that it continues. Their changes are its own."""
     keeps_own_lines: bool = False
     """The approval has survived a conflict only because the change still adds and removes the same lines."""
-    weakened: tuple[Finding, ...] = ()
+    weakened: tuple[CheckFinding, ...] = ()
     """How the edits weaken tests or the check."""
     reason: str = ""
     """The author's reason for that, also for findings that only the gate will make."""

@@ -16,7 +16,7 @@ import msgspec
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job.delay_causes import Trouble
 from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued, Submission
 from codeconvoy.schemas.job_spec import JobSpec
@@ -243,7 +243,7 @@ class TaskState(_State, frozen=True, kw_only=True):
     """Its agent's final message after the latest feedback."""
     approval: Approval | None = None
     """The approval of its latest held proposal, until that has landed."""
-    weakened: tuple[Finding, ...] = ()
+    weakened: tuple[CheckFinding, ...] = ()
     """How its landed changes have weakened tests or the check."""
 
     @property

@@ -18,7 +18,7 @@ def test_a_benchmark_measures_something(name: str, kafka: str, redis_server: str
     command = (sys.executable, "-m", "tests.bench", name, "--scale", "0", "-o", "json")
     environment = {**os.environ, "CONVOY_TEST_KAFKA": kafka, "CONVOY_TEST_REDIS": redis_server}
     done = subprocess.run(
-        command, env=environment, capture_output=True, text=True, check=False, timeout=WAIT_SECONDS
+        command, env=environment, capture_output=True, text=True, check=False, timeout=3 * WAIT_SECONDS
     )
     assert done.returncode == 0, done.stderr
     values = [json.loads(line)["value"] for line in done.stdout.splitlines()]

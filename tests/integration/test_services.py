@@ -28,9 +28,9 @@ from tests.support.fleets import until
 from tests.support.group_members import Listener, joined, values
 from tests.support.ports import CLOSED
 from tests.support.services import jar_cache
+from tests.support.waits import WAIT_SECONDS
 
 NOBODY = CLOSED
-LEFT_OVER_SECONDS = 90.0
 IMPORTS = (
     "import os, sys; from pathlib import Path; "
     "from codeconvoy.orchestrator.local.service_choice import ServicePaths, choose_redis; "
@@ -165,7 +165,7 @@ def left_over(start: str, *arguments: str | Path) -> tuple[psutil.Process, str]:
     """What a program started here that was killed, and its address. `start` sets `service` and `address`."""
     program = f"{start}; print(service._daemon.pid, address, flush=True); os.kill(os.getpid(), 9)"
     argv = [sys.executable, "-c", f"{IMPORTS}; {program}", *map(str, arguments)]
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=LEFT_OVER_SECONDS)
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=WAIT_SECONDS)
     assert done.returncode == -9, done.stderr
     pid, address = done.stdout.split()
     return psutil.Process(int(pid)), address

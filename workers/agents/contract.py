@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.projection.protocol import SeenFile
@@ -63,7 +63,7 @@ class WholeChange:
     after: tuple[SeenFile, ...]
     """The same paths, in the same order."""
     diff: str
-    weakened: tuple[Finding, ...] = ()
+    weakened: tuple[CheckFinding, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from hashlib import sha256
 
-from codeconvoy.schemas.findings import Finding, describe_findings
+from codeconvoy.schemas.findings import CheckFinding, describe_findings
 from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import Ballot
 
@@ -23,7 +23,7 @@ def fenced(title: str, text: str) -> str:
     return f"{title}\n<data {mark}>\n{text.removesuffix(chr(10))}\n</data {mark}>"
 
 
-def weakening_parts(findings: Sequence[Finding]) -> tuple[str, ...]:
+def weakening_parts(findings: Sequence[CheckFinding]) -> tuple[str, ...]:
     """Show a reviewer how a change weakens the tests or the check; nothing if it does not."""
     request = "The change weakens tests or the check, as listed below. Reject it unless its task needs that."
     return (request, fenced("What it weakens", "\n".join(describe_findings(findings)))) if findings else ()

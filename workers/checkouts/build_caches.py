@@ -21,7 +21,7 @@ from codeconvoy.workers.checkouts.build_tools import (
     GO_CACHE,
     GO_TEST_EXPIRY,
     BuildTool,
-    Difference,
+    SourceChanges,
 )
 from codeconvoy.workers.checkouts.prepare_inputs import digest
 from codeconvoy.workers.checkouts.prepared import (
@@ -57,7 +57,7 @@ class _Found:
 
     stored: Prepared
     build: Build
-    difference: Difference
+    difference: SourceChanges
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +184,7 @@ class WarmStart:
         )
 
 
-def _compare(tree: SnapshotTree, prepared: Prepared | None, build: Build) -> Difference:
+def _compare(tree: SnapshotTree, prepared: Prepared | None, build: Build) -> SourceChanges:
     store, files = tree.history.store, tree.files
     paths = {*build.differing, *tree.committed.changes}
     if build.commit != store.first:
@@ -193,7 +193,7 @@ def _compare(tree: SnapshotTree, prepared: Prepared | None, build: Build) -> Dif
     if moved := tuple(f"{path}/" for path in paths if path in tree.submodules):
         deleted.update(moved)  # it may have lost files
         paths.update(path for path in files if path.startswith(moved))
-    return Difference(
+    return SourceChanges(
         paths=frozenset(paths),
         deleted=frozenset(deleted),
         has_symlink=any(path in files and files[path].mode is Mode.SYMLINK for path in paths),

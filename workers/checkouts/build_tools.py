@@ -17,7 +17,7 @@ GO_TEST_EXPIRY = f"{GO_CACHE}/testexpire.txt"
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class SourceChanges:
     """How a snapshot differs from the files that a cache was built from."""
 
     paths: frozenset[str]
@@ -36,11 +36,11 @@ class Difference:
         return [path for path in self.paths if not is_document(path)]
 
 
-def _always(difference: Difference) -> bool:
+def _always(difference: SourceChanges) -> bool:
     return True
 
 
-def _no_further(difference: Difference, files: Iterable[str]) -> Iterable[str]:
+def _no_further(difference: SourceChanges, files: Iterable[str]) -> Iterable[str]:
     return ()
 
 
@@ -51,8 +51,8 @@ class BuildTool:
     name: str
     select: Callable[[Collection[str], Collection[str]], Iterable[str]]
     """Return the files of the cache, given all untracked and all tracked paths."""
-    is_usable: Callable[[Difference], bool] = _always
-    outdated: Callable[[Difference, Iterable[str]], Iterable[str]] = _no_further
+    is_usable: Callable[[SourceChanges], bool] = _always
+    outdated: Callable[[SourceChanges, Iterable[str]], Iterable[str]] = _no_further
     """Return those of the tracked files that must be built again although they have not changed."""
     survives_kill: bool = False
     """The tool never takes a half-written file for a whole one."""
@@ -74,11 +74,11 @@ def _cargo(untracked: Collection[str], tracked: Collection[str]) -> Iterable[str
     return _beside([".cargo-lock"], untracked, untracked, r"(?:\.fingerprint|deps|build|incremental)/.*")
 
 
-def _cargo_is_usable(difference: Difference) -> bool:
+def _cargo_is_usable(difference: SourceChanges) -> bool:
     return not difference.has_symlink and (difference.is_prepared_alike or not difference.has_generated_files)
 
 
-def _cargo_outdated(difference: Difference, files: Iterable[str]) -> Iterable[str]:
+def _cargo_outdated(difference: SourceChanges, files: Iterable[str]) -> Iterable[str]:
     """Macros and build scripts read files that Cargo does not know of, such as a folder of migrations."""
     if all(path.endswith(".rs") for path in difference.code):
         return ()
@@ -92,12 +92,12 @@ def _cmake(untracked: Collection[str], tracked: Collection[str]) -> Iterable[str
     return _beside(["CMakeCache.txt"], untracked, untracked, objects)
 
 
-def _has_reliable_times(difference: Difference) -> bool:
+def _has_reliable_times(difference: SourceChanges) -> bool:
     """Another result of `prepare` may hold other files with older times, such as an unpacked archive."""
     return not difference.has_symlink and difference.is_prepared_alike
 
 
-def _cmake_outdated(difference: Difference, files: Iterable[str]) -> Iterable[str]:
+def _cmake_outdated(difference: SourceChanges, files: Iterable[str]) -> Iterable[str]:
     """A new header may hide another one of the same name, on which the objects still depend."""
     names = {posixpath.basename(path) for path in difference.paths}
     return (path for path in files if posixpath.basename(path) in names)
@@ -108,13 +108,13 @@ def _maven(untracked: Collection[str], tracked: Collection[str]) -> Iterable[str
     return _beside(["pom.xml"], tracked, untracked, built)
 
 
-def _maven_is_usable(difference: Difference) -> bool:
+def _maven_is_usable(difference: SourceChanges) -> bool:
     """Only the compiler plugin removes what it has made of an older source."""
     is_java = all(path.endswith(".java") for path in difference.code)
     return is_java and not difference.deleted and _has_reliable_times(difference)
 
 
-def _maven_outdated(difference: Difference, files: Iterable[str]) -> Iterable[str]:
+def _maven_outdated(difference: SourceChanges, files: Iterable[str]) -> Iterable[str]:
     """The compiler plugin may keep tests and other modules that hold an old constant."""
     folders = {"/src/test/" if "/src/test/" in f"/{path}" else "/" for path in difference.code}
     return (path for path in files if path.endswith(".java") and any(one in f"/{path}" for one in folders))
@@ -129,7 +129,7 @@ def _gradle(untracked: Collection[str], tracked: Collection[str]) -> Iterable[st
     return _beside(names, tracked, untracked, built)
 
 
-def _gradle_is_usable(difference: Difference) -> bool:
+def _gradle_is_usable(difference: SourceChanges) -> bool:
     """A task that is gone, or has no sources left, may leave its outputs behind."""
     is_in_sources = all("/src/" in f"/{path}" for path in difference.code)
     return is_in_sources and not difference.deleted and not difference.has_symlink
@@ -142,7 +142,7 @@ def _tsc(untracked: Collection[str], tracked: Collection[str]) -> Iterable[str]:
     return [*states, *(path for path in untracked if _TSC_OUTPUT.search(path) and _stem(path) in stems)]
 
 
-def _tsc_is_usable(difference: Difference) -> bool:
+def _tsc_is_usable(difference: SourceChanges) -> bool:
     is_source = all(re.search(r"\.[cm]?tsx?$", path) for path in difference.code)
     return is_source and not difference.deleted and _has_reliable_times(difference)
 

@@ -53,7 +53,7 @@ _BUILD_LOGIC = re.compile(r"(?:^|/)(?:buildSrc|build-logic)/")
 
 
 @dataclass(frozen=True, slots=True)
-class Output:
+class PrepareOutput:
     """What a command has left in its sandbox."""
 
     home: Collection[str]
@@ -79,7 +79,7 @@ def with_older(accesses: Accesses, older: Inputs | None, tree: SnapshotTree) -> 
     return replace(accesses, read=accesses.read | read, listed=accesses.listed | listed)
 
 
-def inspect_output(root: Path, tree: SnapshotTree, accesses: Accesses) -> Output:
+def inspect_output(root: Path, tree: SnapshotTree, accesses: Accesses) -> PrepareOutput:
     """Look at the files of a sandbox in which no program runs."""
     modules = {
         (_last_parts(path), tree.length(tree.on_disk[path]))
@@ -103,7 +103,7 @@ def inspect_output(root: Path, tree: SnapshotTree, accesses: Accesses) -> Output
         for folder, _, found in os.walk(top)
         for name in names.intersection(found)
     )
-    return Output(os.listdir(root / HOME), has_copy)
+    return PrepareOutput(os.listdir(root / HOME), has_copy)
 
 
 def _last_parts(path: str) -> str:
@@ -111,7 +111,7 @@ def _last_parts(path: str) -> str:
     return "/".join(path.split("/")[-2 if path.endswith("__init__.py") else -1 :])
 
 
-def find_inputs(command: str, tree: SnapshotTree, accesses: Accesses, output: Output) -> Inputs:
+def find_inputs(command: str, tree: SnapshotTree, accesses: Accesses, output: PrepareOutput) -> Inputs:
     """Return what a run depends on."""
     scripts = "\n".join((command, *_scripts(tree, accesses.read)))
     names = frozenset(filter(is_ordinary, _FILE_NAME.findall(scripts)))
@@ -165,7 +165,7 @@ def _has_run_modules(command: str, read: Collection[str]) -> bool:
     )
 
 
-def _has_only_installed(accesses: Accesses, output: Output) -> bool:
+def _has_only_installed(accesses: Accesses, output: PrepareOutput) -> bool:
     return (
         any(map(is_manifest, accesses.read))
         and not any(map(is_build_file, accesses.read))

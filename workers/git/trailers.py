@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 import pygit2
 
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.ids import sha256
 
 EMAIL_DOMAIN = "codeconvoy.invalid"
@@ -71,7 +71,7 @@ def message(
     trailers: Trailers,
     body: str = "",
     reviewers: Sequence[str] = (),
-    weakened: Sequence[Finding] = (),
+    weakened: Sequence[CheckFinding] = (),
 ) -> str:
     """The whole message of a commit. Trailers at the end of the body, such as a sign-off, stay trailers."""
     values = ((key, one_line(str(getattr(trailers, name)), 1_000)) for name, key in _KEYS.items())

@@ -12,7 +12,7 @@ import msgspec
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.events import Entry, Strategy
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import Stamp
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.messages import UserMessage
@@ -78,7 +78,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The rules that a structural merge has used."""
     began: int = UNKNOWN_START
     """The snapshot that its author's work began with."""
-    weakened: tuple[Finding, ...] = ()
+    weakened: tuple[CheckFinding, ...] = ()
     """How the change weakens tests or the check."""
 
 

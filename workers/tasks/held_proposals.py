@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Mode, Usage
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.proposals import NOT_QUEUED, Edit, Proposed
 from codeconvoy.schemas.tasks import ReleaseWork, Task
 from codeconvoy.schemas.votes import HeldProposal
@@ -121,7 +121,7 @@ async def change_of_file(files: FileReader, task: Task, since: int, until: int) 
 
 
 def compare_files(
-    before: Sequence[SeenFile], after: Sequence[SeenFile], weakened: tuple[Finding, ...] = ()
+    before: Sequence[SeenFile], after: Sequence[SeenFile], weakened: tuple[CheckFinding, ...] = ()
 ) -> WholeChange:
     """Compare two versions of the same files."""
     with object_store() as store:

@@ -7,7 +7,7 @@ from difflib import SequenceMatcher
 from posixpath import basename
 from typing import NamedTuple
 
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.workers.weakening.source_tests import (
     SourceTest,
     TestFile,
@@ -65,9 +65,9 @@ class TestDiff:
         return found
 
     @property
-    def findings(self) -> list[Finding]:
+    def findings(self) -> list[CheckFinding]:
         """All that the diff shows by itself."""
-        return [Finding(kind=kind, name=str(test)) for test, kind in self.weakened]
+        return [CheckFinding(kind=kind, name=str(test)) for test, kind in self.weakened]
 
     @property
     def edited(self) -> list[SourceTest]:

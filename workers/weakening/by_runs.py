@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from operator import contains
 
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.workers.weakening.by_diff import TestDiff, Versions
 from codeconvoy.workers.weakening.source_tests import SourceTest
 
@@ -33,7 +33,7 @@ class RunResult:
         return self.passed | self.failed | self.skipped
 
 
-def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[Finding]:
+def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[CheckFinding]:
     """Return the tests that ran before and don't any more, except those that the diff names."""
     named = _Cases(test for test, _ in diff.weakened)
     lost = sorted((before.passed | before.failed) - after.passed - after.failed)
@@ -42,13 +42,13 @@ def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[Find
     findings = []
     for name in (name for name in lost if name not in named):
         if name in after.skipped:
-            findings.append(Finding(kind=FindingKind.SKIPPED, name=name))
+            findings.append(CheckFinding(kind=FindingKind.SKIPPED, name=name))
         elif (
             successor := next((one for one in _new_names(name, diff, spare) if spare[one]), None)
         ) is not None:
             spare[successor] -= 1
         else:
-            findings.append(Finding(kind=FindingKind.DELETED, name=name))
+            findings.append(CheckFinding(kind=FindingKind.DELETED, name=name))
     return findings
 
 
@@ -78,34 +78,38 @@ def without_idle_skips(diff: TestDiff, before: RunResult, after: RunResult) -> T
     return replace(diff, kept=[idle.get(pair, pair) for pair in diff.kept])
 
 
-def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: RunResult) -> list[Finding]:
+def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: RunResult) -> list[CheckFinding]:
     """Return the tests that pass only in their new version. `old` ran the old tests on the new code."""
     if old.has_passed:
         return []
     if not before.listed:
         kind = FindingKind.OUTDATED if before.has_passed else FindingKind.REWRITTEN
-        return [Finding(kind=kind, name=name) for name in _suspects(diff, old) if after.has_passed]
+        return [CheckFinding(kind=kind, name=name) for name in _suspects(diff, old) if after.has_passed]
     named, edited = _Cases(test for test, _ in diff.weakened), _Cases(diff.edited)
     findings = []
     for name in sorted(old.failed - after.failed - after.skipped):
         if name in before.passed and name not in named:
-            findings.append(Finding(kind=FindingKind.OUTDATED, name=name))
+            findings.append(CheckFinding(kind=FindingKind.OUTDATED, name=name))
         elif name not in before.passed and (name in edited or (diff.support and name in after.passed)):
-            findings.append(Finding(kind=FindingKind.REWRITTEN, name=name))
+            findings.append(CheckFinding(kind=FindingKind.REWRITTEN, name=name))
     # The old tests could not even be loaded. If only their imports had to follow the code, they are the same.
     if unloaded := sorted(before.passed - old.listed):
         names = [*(name for name in unloaded if name in edited), *diff.support]
-        findings += [Finding(kind=FindingKind.OUTDATED, name=name) for name in names]
+        findings += [CheckFinding(kind=FindingKind.OUTDATED, name=name) for name in names]
     elif (
         not old.failed and before.has_passed and after.has_passed
     ):  # the report may cover a part of the check
         reported = [name for name in old.listed if name in edited]
         others = (test for test in diff.edited if not any(map(partial(contains, _Cases([test])), reported)))
-        findings += [Finding(kind=FindingKind.OUTDATED, name=name) for name in _printed(others, old.output)]
+        findings += [
+            CheckFinding(kind=FindingKind.OUTDATED, name=name) for name in _printed(others, old.output)
+        ]
     if not before.has_passed:  # their file loads neither on the head nor on the new code
         loaded = set(map(_function_of, before.listed | old.listed))
         rewritten = (name for name in sorted(after.passed) if _function_of(name) not in loaded)
-        findings += [Finding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten if name in edited]
+        findings += [
+            CheckFinding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten if name in edited
+        ]
     return findings
 
 
@@ -115,7 +119,9 @@ def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[
     return [str(test) for test in tests if f"/{test.path}".endswith(files) or _printed([test], text)]
 
 
-def evades_failure(diff: TestDiff, findings: Sequence[Finding], before: RunResult, after: RunResult) -> bool:
+def evades_failure(
+    diff: TestDiff, findings: Sequence[CheckFinding], before: RunResult, after: RunResult
+) -> bool:
     """Whether a change gets rid of failures of a red head by other means than making the tests pass."""
     findings = [one for one in findings if one.kind is not FindingKind.REWRITTEN]
     if before.has_passed or not findings:

@@ -10,7 +10,7 @@ from typing import Any
 
 from tree_sitter import Node
 
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.check_parts import CheckParts, Read
 from codeconvoy.workers.weakening.source_tests import parse_source, tokens_of
@@ -18,7 +18,7 @@ from codeconvoy.workers.weakening.source_tests import parse_source, tokens_of
 _PYTEST_HOOK = re.compile(r"pytest_\w+|collect_ignore\w*")
 
 
-def changed_check(check: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[Finding]:
+def changed_check(check: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[CheckFinding]:
     """Return the parts of a check that some edits change. `read` returns the files that are not edited."""
     before, after = {one.path: one.before for one in files}, {one.path: one.after for one in files}
     old = CheckParts(lambda path: before[path] if path in before else read(path))
@@ -35,7 +35,7 @@ def changed_check(check: str, directory: str, files: Sequence[EditedFile], read:
         is_relevant = check or basename(file.path) == "convoy.toml"
         if is_relevant and _settings(file.path, file.before) != _settings(file.path, file.after):
             names.append(file.path)
-    return [Finding(kind=FindingKind.CHECK, name=name) for name in dict.fromkeys(names)]
+    return [CheckFinding(kind=FindingKind.CHECK, name=name) for name in dict.fromkeys(names)]
 
 
 def _settings(path: str, content: bytes | None) -> object:

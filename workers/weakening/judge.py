@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from codeconvoy.schemas.findings import Finding
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff, compare_tests
 from codeconvoy.workers.weakening.check_changes import changed_check
 from codeconvoy.workers.weakening.check_parts import Read
@@ -14,10 +14,10 @@ class Judgement:
     """What the files of a change show."""
 
     tests: TestDiff
-    check: Sequence[Finding]
+    check: Sequence[CheckFinding]
 
     @property
-    def findings(self) -> list[Finding]:
+    def findings(self) -> list[CheckFinding]:
         """Those about the tests, and those about the check."""
         return [*self.tests.findings, *self.check]
 

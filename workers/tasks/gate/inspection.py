@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.findings import Finding, FindingKind, for_record
+from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
@@ -41,7 +41,7 @@ class Inspection:
     memory: CheckMemory
     step: str
     _results: dict[int, RunResult] = field(default_factory=dict)
-    _found: dict[int, Collection[Finding]] = field(default_factory=dict)
+    _found: dict[int, Collection[CheckFinding]] = field(default_factory=dict)
     """What the runs show of each prefix."""
 
     async def records(self, size: int, basis: Basis) -> list[ProposalRecord]:
@@ -72,7 +72,9 @@ class Inspection:
             outputs = (run.output for run in self.memory.runs_on(0))
             failures = [test for output in outputs for test in find_failed_tests(output) or [output]]
             rewritten = by_runs.failing_among(own.tests.edited, failures)
-            findings = own.findings + [Finding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten]
+            findings = own.findings + [
+                CheckFinding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten
+            ]
             evades = bool(by_runs.failing_among((test for test, _ in own.tests.weakened), failures))
         else:
             after = await self._result(size)
@@ -97,7 +99,7 @@ class Inspection:
         before, after = await self._result(0), await self._result(prefix)
         return await asyncio.to_thread(by_runs.without_idle_skips, diff, before, after)
 
-    async def _author(self, head: SnapshotTree, finding: Finding, size: int) -> int:
+    async def _author(self, head: SnapshotTree, finding: CheckFinding, size: int) -> int:
         """Return the position of the proposal with which a finding of the whole batch appears."""
         without, with_it = 0, size
         while with_it - without > 1:
@@ -121,19 +123,19 @@ class Inspection:
 
         return await asyncio.to_thread(judge)
 
-    async def _by_runs(self, head: SnapshotTree, prefix: int) -> Collection[Finding]:
+    async def _by_runs(self, head: SnapshotTree, prefix: int) -> Collection[CheckFinding]:
         """Return what runs show of a prefix, beyond its diff."""
         if prefix in self._found:
             return self._found[prefix]
         diff = await self._without_idle_skips((await self._diff(head, 0, prefix)).tests, prefix)
-        found = list[Finding]()
+        found = list[CheckFinding]()
         if self._settings.check_report:
             before, after = await self._result(0), await self._result(prefix)
             found += await asyncio.to_thread(by_runs.lost_tests, diff, before, after)
         if diff.alters_tests or (diff.moves_tests and not self._settings.check_report):
             before, after = await self._result(0), await self._result(prefix)
 
-            async def outdated(attempt: int) -> list[Finding]:
+            async def outdated(attempt: int) -> list[CheckFinding]:
                 old = await self._run(prefix, tuple(diff.test_paths), attempt) if diff.changes_code else None
                 return by_runs.outdated_tests(diff, before, after, before if old is None else _result_of(old))
 

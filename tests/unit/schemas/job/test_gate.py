@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
@@ -113,7 +113,7 @@ def test_landings_are_published_one_at_a_time() -> None:
 
 
 def test_after_a_failed_check_weakened_tests_cost_one_free_round() -> None:
-    world, findings = started(max_rounds=2), (Finding(kind=FindingKind.DELETED, name="test_total"),)
+    world, findings = started(max_rounds=2), (CheckFinding(kind=FindingKind.DELETED, name="test_total"),)
     world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, check_output="FAILED")
     task, _ = world.one(EditWork)
     assert (task.terms.has_failed_check, task.terms.was_questioned) == (True, False)

@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Entry, Mode, Strategy
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.globs import from_top, literal_glob, matches
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
@@ -14,7 +14,7 @@ from codeconvoy.workers.tasks.git.protected_links import linked_globs
 from tests.support.task_world import TaskWorld
 
 TEXT = b"".join(b"line %d\n" % n for n in range(20))
-SKIPPED = (Finding(kind=FindingKind.SKIPPED, name="test_a", reason="why"),)
+SKIPPED = (CheckFinding(kind=FindingKind.SKIPPED, name="test_a", reason="why"),)
 
 
 def propose(world, terms, reverts="", **fields):

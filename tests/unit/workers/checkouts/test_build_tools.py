@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.checkouts.build_tools import BUILD_TOOLS, Difference
+from codeconvoy.workers.checkouts.build_tools import BUILD_TOOLS, SourceChanges
 
 TOOLS = {tool.name: tool for tool in BUILD_TOOLS}
 TRACKED = ("api/pom.xml", "app/build.gradle.kts", "web/src/cart.ts")
@@ -30,7 +30,7 @@ def test_only_intermediate_files_are_kept(tool, kept, dropped):
 def difference(path, *, is_deleted=False):
     paths = frozenset([path, "README.md"])
     deleted = frozenset([path] if is_deleted else [])
-    return Difference(paths, deleted, has_symlink=False, is_prepared_alike=True, has_generated_files=False)
+    return SourceChanges(paths, deleted, has_symlink=False, is_prepared_alike=True, has_generated_files=False)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Usage
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
 from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, PullRequestSpec, TaskSpec
@@ -95,6 +95,6 @@ def test_a_job_fails_if_its_pull_request_is_missing():
 
 def test_weakened_tests_are_named_with_the_check():
     world = begun("one")
-    findings = (Finding(kind=FindingKind.SKIPPED, name="adds", reason="Closes #3"),)
+    findings = (CheckFinding(kind=FindingKind.SKIPPED, name="adds", reason="Closes #3"),)
     world.answer(world.one(EditWork)[0], result=Worked(), changed=["a.py"], weakened=findings)
     assert report_of(world).sections()["check"].endswith("- skipped: adds\n- reason: Closes #\u200b3")

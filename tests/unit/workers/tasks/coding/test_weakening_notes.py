@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.tasks.coding.weakening_notes import WeakeningNotes
 
-FINDINGS = (Finding(kind=FindingKind.DELETED, name="test_fax"),)
+FINDINGS = (CheckFinding(kind=FindingKind.DELETED, name="test_fax"),)
 
 
 @pytest.mark.parametrize(

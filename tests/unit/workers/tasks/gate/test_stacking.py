@@ -6,7 +6,7 @@ import pytest
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
-from codeconvoy.schemas.findings import Finding, FindingKind
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.job_spec import DEFAULT_STRATEGIES
 from codeconvoy.schemas.proposals import Proposed, Terms
 from codeconvoy.schemas.tasks import ReleaseWork
@@ -91,7 +91,7 @@ def test_a_rework_keeps_its_approval_only_with_the_same_lines(reworked, then) ->
 
 
 def test_the_approval_of_a_rework_does_not_cover_findings_that_no_reviewer_saw() -> None:
-    world, finding = GateWorld({"f": b"a\n"}), Finding(kind=FindingKind.SKIPPED, name="test_b")
+    world, finding = GateWorld({"f": b"a\n"}), CheckFinding(kind=FindingKind.SKIPPED, name="test_b")
 
     def hold(files, task, **fields):
         world.propose(files, task, extends=APPROVAL.held, **fields)

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.local.data_directory import HISTORY, is_up, locked_data
+from codeconvoy.orchestrator.local.data_directory import HISTORY, foreign_history, is_up, locked_data
 from codeconvoy.orchestrator.local.disk_use import (
     CacheNeeds,
     cached_entries,
@@ -124,6 +124,8 @@ def _check_history(settings: Settings) -> None:
     if settings.kafka or is_in_docker:
         remedy = "Erase it there: convoy forget WORKSPACE --topics"
         raise BadInput("--history", "it is on a broker that keeps no data in this directory", remedy)
+    if path := foreign_history(settings.data):
+        raise BadInput("--history", f"it would remove {path}, which no fleet has written", "Move that away")
 
 
 def _confirm_history(jobs: Sequence[JobState] | None, is_confirmed: bool) -> None:

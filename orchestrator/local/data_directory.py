@@ -1,6 +1,7 @@
 """The directory of a local fleet: private to its owner, hidden from git, and locked by the fleet."""
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -17,6 +18,11 @@ UP_LOCK = "up.lock"
 HISTORY = ("kafka", "redis")
 LOGS = "logs"
 _IGNORE_ALL = b"*\n"
+_SERVICE_FILE = re.compile(
+    r"logs|(server|log4j2)\.properties|java\.options|.+\.(jsa|rdb)|dump\.unreadable"
+    r"|(kafka|redis)\.(pid|log|log\.1)"
+)
+"""What a local Kafka and Redis write into their folders."""
 
 
 def create_data(data: Path) -> None:
@@ -33,10 +39,25 @@ def create_data(data: Path) -> None:
         if data.name == DATA_NAME or not any(data.iterdir()):
             with suppress(FileExistsError), ignore.open("xb") as file:
                 file.write(_IGNORE_ALL)
-        is_ours = data.name == DATA_NAME or (ignore.is_file() and ignore.read_bytes() == _IGNORE_ALL)
+        is_ours = is_fleets_own(data)
         (data / LOGS).mkdir(mode=0o700, exist_ok=True)
     for folder in (data,) if is_ours else (data / name for name in (*HISTORY, LOGS)):
         make_private(folder)
+
+
+def is_fleets_own(data: Path) -> bool:
+    """Return whether the fleet has this directory to itself. Any other may hold files of the user."""
+    ignore = data / ".gitignore"
+    return data.name == DATA_NAME or (ignore.is_file() and ignore.read_bytes() == _IGNORE_ALL)
+
+
+def foreign_history(data: Path) -> Path | None:
+    """Return a file of the user's in the folders that hold the history of jobs, if there is one."""
+    if is_fleets_own(data):
+        return None
+    has_run = (data / "kafka" / "logs").is_dir()
+    found = (path for name in HISTORY for path in data.glob(f"{name}/*"))
+    return next((path for path in found if not (has_run and _SERVICE_FILE.fullmatch(path.name))), None)
 
 
 def make_private(folder: Path) -> None:

@@ -1,9 +1,10 @@
 """Measures and removes what local fleets keep on disk: the data of one fleet, and the cache of all.
 
-The cache may hold more than ours, so only the folders that are named here are touched.
+The cache may hold more than ours, and so may the data directory: only what has one of our names is touched.
 """
 
 import os
+import re
 import shutil
 import threading
 import time
@@ -14,11 +15,11 @@ from hashlib import sha256
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
-from codeconvoy.orchestrator.local.data_directory import HISTORY, LOGS, make_private
+from codeconvoy.orchestrator.local.data_directory import HISTORY, LOGS, is_fleets_own, make_private
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.checkouts.prepared_cache import PreparedCache
+from codeconvoy.workers.checkouts.prepared_cache import RESULT_NAME, PreparedCache
 from codeconvoy.workers.git.source import mirror_of, remove_mirror
-from codeconvoy.workers.sandbox.scratch import discard_tree, remove_left_over
+from codeconvoy.workers.sandbox.scratch import discard_tree, remove_left_over, scratch_directories
 
 MAX_LOG_BYTES = 10 * 2**20
 UNUSED_SECONDS = 30 * 24 * 3600
@@ -31,6 +32,12 @@ CACHES = {
     "checkouts": "checkouts",
 }
 """The folders of the cache that hold contents of repositories."""
+_ENTRY_NAMES = {
+    "prepared": RESULT_NAME,
+    "history": re.compile(r"[0-9a-f]{40,64}-[0-9a-f]{12}|tmp[a-z0-9_]{8}"),  # the latter of killed workers
+    "git": re.compile(r"([0-9a-f]{24}|removed-\d+)\.git"),
+}
+_LOG_NAME = re.compile(r"((core|workers)-\d+|own-fleet|kafka|redis)\.log")
 _FLEETS = "fleets"
 """In the cache. Each running local fleet holds the lock of a file here."""
 
@@ -91,18 +98,23 @@ def clean_cache(cache: Path, needs: CacheNeeds) -> None:
     remove_left_over(cache / folder for folder in CACHES)
     if (cache / "prepared").is_dir():
         PreparedCache(cache / "prepared", 0).remove_unused(needs.since)
-    for copy in cache.glob("history/*-*"):
+    for copy in _entries(cache, "history"):
         if _last_use(copy) < needs.since and copy.name.partition("-")[0] not in needs.commits:
             discard_tree(copy)
     needed = {mirror_of(url, cache) for url in needs.repositories}
-    for mirror in cache.glob("git/*.git"):
+    for mirror in _entries(cache, "git"):
         if _last_use(mirror) < needs.since and mirror not in needed:
             remove_mirror(mirror)
 
 
 def cached_entries(cache: Path) -> Sequence[Path]:
     """List the folders in the cache that hold contents of repositories."""
-    return [path for folder in CACHES for path in cache.glob(f"{folder}/*") if path.is_dir()]
+    named = [path for folder in _ENTRY_NAMES for path in _entries(cache, folder)]
+    return named + scratch_directories(cache / folder for folder in CACHES)
+
+
+def _entries(cache: Path, folder: str) -> list[Path]:
+    return [path for path in cache.glob(f"{folder}/*/") if _ENTRY_NAMES[folder].fullmatch(path.name)]
 
 
 def remove_logs(data: Path) -> None:
@@ -136,8 +148,9 @@ def housekeeping(data: Path, cache: Path) -> Iterator[None]:
             if stop.wait(TIDY_SECONDS):
                 return
 
-    for folder in CACHES:
-        if folder != "checkouts":  # sandboxes pass through it, and each of its entries is private
+    for folder in _ENTRY_NAMES:  # sandboxes pass through `checkouts`, each of whose entries is private
+        ours = {*_entries(cache, folder), *scratch_directories([cache / folder])}
+        if ours.issuperset(cache.glob(f"{folder}/*/")):  # else it is the user's, too
             make_private(cache / folder)
     with _registered(_entry(data, cache)):
         threading.Thread(target=tidy, name="housekeeping", daemon=True).start()
@@ -168,7 +181,8 @@ def _entry(data: Path, cache: Path) -> Path:
 
 
 def _logs(data: Path) -> list[Path]:
-    return [log for folder in (LOGS, *HISTORY) for log in data.glob(f"{folder}/*.log")]
+    found = [log for folder in (LOGS, *HISTORY) for log in data.glob(f"{folder}/*.log")]
+    return found if is_fleets_own(data) else [log for log in found if _LOG_NAME.fullmatch(log.name)]
 
 
 def _older(log: Path) -> Path:

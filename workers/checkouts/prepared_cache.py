@@ -5,6 +5,7 @@ import errno
 import fcntl
 import json
 import os
+import re
 import secrets
 import weakref
 from collections.abc import Callable, Iterator
@@ -17,6 +18,8 @@ from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_tree
 
 KEPT = 32
 """Results on disk, besides those in use."""
+RESULT_NAME = re.compile(r"\w+\.[0-9a-f]{16}")
+"""Of the folder of a result, also while it is removed."""
 _MANIFEST = "result.json"
 _REMOVED = "removed"
 
@@ -55,7 +58,7 @@ class PreparedCache:
         """Remove the results that nobody holds, or has used since this time, in seconds since the epoch."""
         for directory in self._newest_first("*"):
             with contextlib.suppress(FileNotFoundError):
-                if directory.stat().st_mtime < since:
+                if RESULT_NAME.fullmatch(directory.name) and directory.stat().st_mtime < since:
                     self._remove_unless_held(directory)
 
     def _make_room(self, needed: int) -> None:

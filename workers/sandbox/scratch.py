@@ -76,9 +76,14 @@ def discard_tree(path: Path) -> None:
         remove_tree(path.rename(path.with_name(f"{_PREFIX}-{secrets.token_hex(8)}")))
 
 
+def scratch_directories(parents: Iterable[Path]) -> list[Path]:
+    """List the scratch directories in these folders, whether or not their processes live."""
+    return [path for parent in parents for path in parent.glob(f"{_PREFIX}*")]
+
+
 def remove_left_over(parents: Iterable[Path]) -> None:
     """Remove the scratch directories of processes that were killed."""
-    for path in (path for parent in parents for path in parent.glob(f"{_PREFIX}*")):
+    for path in scratch_directories(parents):
         try:
             lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         except OSError:  # somebody else's, or no directory

@@ -14,11 +14,14 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 
-CACHED = {"cache/history/abc-1/pack", "cache/git/abc.git/HEAD", "cache/prepared/key.1/file"}
+COPY, MIRROR = f"cache/history/{'a' * 40}-{'b' * 12}", f"cache/git/{'c' * 24}.git"
+PREPARED = f"cache/prepared/key.{'d' * 16}/file"
+CACHED = {f"{COPY}/pack", "cache/history/tmpk_3x9a0b/new/pack", f"{MIRROR}/HEAD", PREPARED}
 LEFT_OVER = {"cache/checkouts/codeconvoy-scratch-1/file"}
 LOGS = {"data/logs/core-0.log"}
 HISTORY = {"data/kafka/logs/jobs-0/0.log", "data/redis/dump.rdb"}
-OTHERS = {"cache/kafka-1/a.jar", "cache/mine/file", "data/notes.txt"}
+OTHERS = {"cache/kafka-1/a.jar", "cache/mine/file", "data/notes.txt", "data/logs/shop.log"}
+OTHERS |= {"cache/git/shop.git/HEAD", "cache/history/2024-05/notes", "cache/prepared/talk/slides"}
 ALL = CACHED | LEFT_OVER | LOGS | HISTORY | OTHERS
 ENDED, OPEN = JobState(job_id="1", status=JobStatus.SUCCEEDED), JobState(job_id="2")
 
@@ -52,7 +55,7 @@ def clean(tmp_path, monkeypatch):
         ([ENDED], {"dry_run": True, "history": True}, set()),
         ([ENDED], {"history": True, "yes": True}, ALL - OTHERS),
         ([ENDED, OPEN], {}, LEFT_OVER | LOGS),
-        (None, {}, LEFT_OVER | {"cache/prepared/key.1/file"}),
+        (None, {}, LEFT_OVER | {PREPARED}),
     ],
 )
 def test_only_what_no_open_job_needs_is_removed(clean, jobs, options, gone):
@@ -74,13 +77,20 @@ def test_the_history_stays_while_a_job_is_open_or_a_fleet_runs(clean, tmp_path):
     assert not clean([ENDED], dry_run=True)
 
 
+def test_a_folder_of_the_user_is_not_taken_for_the_history(clean, tmp_path):
+    (mine := tmp_path / "data/redis/redis.conf").write_text("port 1")
+    with pytest.raises(BadInput, match=r"redis\.conf"):
+        clean([ENDED], history=True, yes=True)
+    assert mine.exists()
+
+
 def test_what_the_fleet_of_another_repository_uses_stays(clean, tmp_path):
     checkout = ScratchDirectory(tmp_path / "cache/checkouts")
     with disk_use.housekeeping(tmp_path / "other", tmp_path / "cache"):
-        os.utime(tmp_path / "cache/history/abc-1")
-        os.utime(tmp_path / "cache/git/abc.git", (0, 0))
+        os.utime(tmp_path / COPY)
+        os.utime(tmp_path / MIRROR, (0, 0))
         gone = clean([ENDED])
-    assert "cache/git/abc.git/HEAD" in gone and "cache/history/abc-1/pack" not in gone
+    assert f"{MIRROR}/HEAD" in gone and f"{COPY}/pack" not in gone
     assert checkout.path.exists()
     checkout.remove()
 

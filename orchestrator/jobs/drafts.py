@@ -91,7 +91,8 @@ async def command_for_draft(fleet: Fleet, task: Task) -> str:
         BadInput: the task has no draft.
     """
     draft, left_out = await _read_draft(fleet, task)
-    if excess_of(draft) or any(file.patch for file in left_out):
+    is_refused = excess_of(draft) or _protected(task, draft) or _open_conflicts(draft)
+    if is_refused or any(file.patch for file in left_out):
         return "convoy task show {task} --diff"
     return "convoy task rescue {task}" if draft.edits else ""
 
@@ -137,7 +138,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
     if not draft.edits:
         raise BadInput("TASK", f"task {task.task_id} has left no edits", "Run it again with `convoy retry`")
-    if paths := protected_paths(task.terms.protect, ((edit.path, edit.result) for edit in draft.edits)):
+    if paths := _protected(task, draft):
         reason = f"its edits change {first_names(paths, 10)}, which its job protects"
         raise BadInput("TASK", reason, patch_hint(task.task_id))
     if undecided := _open_conflicts(draft):
@@ -172,6 +173,10 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         raise Unavailable("detector", reason, "The proposal is on the log: see `convoy log FILE`")
     landed = answer.kind is AnswerKind.LANDED
     return Rescued(task_id, answer, await publish(fleet, task.workspace, answer.change) if landed else "")
+
+
+def _protected(task: Task, draft: Proposed) -> Sequence[str]:
+    return protected_paths(task.terms.protect, ((edit.path, edit.result) for edit in draft.edits))
 
 
 def _open_conflicts(draft: Proposed) -> list[str]:

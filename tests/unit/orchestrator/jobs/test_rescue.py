@@ -22,8 +22,9 @@ def test_a_draft_with_open_conflicts_is_not_rescued(tmp_path, monkeypatch, their
     agent.interrupt_round(lambda root: (root / "new").write_text("mine\n"))
 
     async def read_draft(fleet, task):
-        return agent.former.proposal.payload
+        return agent.former.proposal.payload, ()
 
-    monkeypatch.setattr(drafts, "draft_of", read_draft)
+    monkeypatch.setattr(drafts, "_read_draft", read_draft)
     with pytest.raises(BadInput, match=f"open conflicts {named}.*convoy retry"):
         asyncio.run(drafts.rescue(None, SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)))
+    assert asyncio.run(drafts.command_for_draft(None, agent.task)) == "convoy task show {task} --diff"

@@ -17,8 +17,10 @@ from dataclasses import dataclass, field
 from urllib.parse import quote, unquote, urlsplit
 
 MARK = "[secret]"
+OUT_OF_GIT = "which must stay out of git"
+"""Part of each reason for which a file with a secret is left out."""
 HOLDS_TOKEN = (
-    "it holds an access token or a private key, which must stay out of git; read it from the environment, "
+    f"it holds an access token or a private key, {OUT_OF_GIT}; read it from the environment, "
     "or write a placeholder that contains EXAMPLE"
 )
 """Why a file is sent back to its agent."""
@@ -37,6 +39,8 @@ Redact = Callable[[str], str]
 _PLACEHOLDER = re.compile(r"[{$<%*\[]")
 _EXAMPLE = re.compile(r"example|x{8}|\A[rs]k_test_|\AeyJ", re.IGNORECASE)
 """Placeholders, keys of test modes, and JSON web tokens, which tests need whole and which expire."""
+_PHRASE_PART = re.compile(r"[a-z]{1,15}|[A-Z]{1,15}|[a-z0-9]{1,5}")
+"""Every real token has a part that is longer, or mixes cases."""
 _MAX_TOKEN_CHARS = 20_000
 _WORD = re.compile(r"[a-z]?(?:[A-Z]?[a-z]{2,}+|[A-Z]{2,}+)+\d{0,3}|[A-Za-z]?\d{0,4}")
 
@@ -147,7 +151,8 @@ def find_tokens(content: bytes) -> Iterator[bytes]:
 
 def _is_example(token: str) -> bool:
     is_words = token.startswith("sk-") and not is_random(token)  # such as the name of a CSS class
-    return is_words or _EXAMPLE.search(token) is not None
+    is_phrase = all(map(_PHRASE_PART.fullmatch, re.split(r"[-_.]", token)))  # such as `xoxb-your-bot-token`
+    return is_words or is_phrase or _EXAMPLE.search(token) is not None
 
 
 def url_secrets(url: str) -> frozenset[str]:

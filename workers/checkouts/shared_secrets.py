@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.redact import HOLDS_TOKEN, MARK, find_tokens, spellings
+from codeconvoy.workers.redact import HOLDS_TOKEN, MARK, OUT_OF_GIT, find_tokens, spellings
 from codeconvoy.workers.toolchains.shared_files import SharedFile, place_files
 
 _MAX_SEARCHED_BYTES = 1024**2
@@ -41,7 +41,7 @@ class SharedSecrets:
         """Return why a file can't be proposed; empty if it can."""
         name = os.fsencode(path)
         if source := self._source_of(content) or self._source_of(name):
-            return f"it holds a secret from {source}, which must stay out of git"
+            return f"it holds a secret from {source}, {OUT_OF_GIT}"
         tokens = {*find_tokens(content), *find_tokens(name)}
         if tokens and (entry := self._tree.files.get(path)) and entry.mode is not Mode.SUBMODULE:
             tokens -= set(find_tokens(self._tree.contents.read(entry.blob)))  # whatever the file's size

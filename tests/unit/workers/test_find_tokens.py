@@ -24,9 +24,20 @@ def test_a_token_is_found_wherever_it_is(token, around):
         "ghp_" + "x" * 36,
         f"sk_test_{RANDOM}",
         "<div class='sk-toggleable-label-arrow-2'>",
+        "SLACK_BOT_TOKEN=xoxb-your-bot-token",
+        "SLACK_APP_TOKEN=xapp-1-YOUR-APP-TOKEN",
+        "SG.your_sendgrid_key_id.your_sendgrid_secret",
+        "https://news.test/sk-hynix-q3-2024-earnings-hbm3e-record",
         f"password = '{RANDOM}'",
         "postgres://shop:secret@localhost/shop",
     ],
 )
 def test_examples_and_the_values_of_tests_are_no_tokens(text):
     assert not list(find_tokens(text.encode()))
+
+
+@pytest.mark.parametrize(
+    "token", ["AKIA" + "QZVKWJRT" * 2, "hf_" + "qzVKwjRT" * 4, "xoxb-" + "2048316759-test-" + RANDOM[:24]]
+)
+def test_a_token_that_happens_to_have_letters_alone_or_a_word_is_found(token):
+    assert list(find_tokens(token.encode())) == [token.encode()]

@@ -14,6 +14,7 @@ from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Checkout, Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
+from codeconvoy.workers.redact import OUT_OF_GIT
 from codeconvoy.workers.resolution.markers import original_of
 from codeconvoy.workers.resolution.restoration import MARKED, Undoing
 from codeconvoy.workers.resolution.validate import unreadable
@@ -66,9 +67,9 @@ def objection_to(
     if made.left_out:
         named = messages.listed(messages.with_reasons(made.left_out))
         brief = _brief(named, len(made.left_out))
-        return Objection(
-            f"what it made can't be taken: {brief}", messages.left_out_message(named), is_final=True
-        )
+        has_secret = any(OUT_OF_GIT in why for why in made.left_out.values())
+        message = messages.secret_message(named) if has_secret else messages.left_out_message(named)
+        return Objection(f"what it made can't be taken: {brief}", message, is_final=True)
     if not has_work:
         said = progress.summary.strip()[:MAX_QUOTE_CHARS]
         reason = (

@@ -225,6 +225,14 @@ def left_out_message(named: str) -> str:
     )
 
 
+def secret_message(named: str) -> str:
+    """Files that can't be taken, of which some hold a secret. No draft keeps those."""
+    return (
+        f"These files can't be taken: {named}. Take the secret out of each file that holds one, and keep "
+        "your other edits in it. All edits of a file that still holds a secret when you end are lost."
+    )
+
+
 def side_work_message(named: str) -> str:
     """Ask the agent to apply or discard the work in its stashes and other branches."""
     return (

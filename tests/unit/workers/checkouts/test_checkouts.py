@@ -15,6 +15,7 @@ from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
 from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.redact import HOLDS_TOKEN
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from tests.support import contexts
 from tests.support.checkout_world import CheckoutWorld, collect, edits, move
@@ -236,6 +237,14 @@ def test_an_agent_is_told_why_nothing_that_it_made_can_be_taken() -> None:
     assert objection is not None
     assert "a.png (git stores it by the filter 'lfs')" in objection.reason
     assert objection.reason.rpartition(": ")[2] in objection.message
+
+
+@pytest.mark.parametrize(("why", "is_kept"), [(HOLDS_TOKEN, False), ("it is in a submodule", True)])
+def test_an_agent_is_promised_no_patch_of_a_file_with_a_secret(why: str, is_kept: bool) -> None:
+    made = Collected(1, (), {}, frozenset(), {"a.py": why})
+    objection = objection_to(contexts.edit().task, Ended(Progress()), made, {})
+    assert objection is not None
+    assert ("as a patch" in objection.message, "are lost" in objection.message) == (is_kept, not is_kept)
 
 
 def test_many_left_out_paths_leave_room_for_the_remedy() -> None:

@@ -14,6 +14,8 @@ RESERVE_BYTES, RESERVE_FILES = 500 * 10**6, 10_000
 """What is left to the broker and to running tasks when no new agent starts."""
 RESERVE_SHARE = 0.1
 """The most that a reserve takes of a small disk."""
+LAST_SHARE = 0.1
+"""With less than this part of the reserve, a running task may be unable to store its work."""
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 LOOK_SECONDS = 1.0
 
@@ -28,12 +30,17 @@ def find_full_disk(folders: Iterable[Path]) -> DiskFull | None:
     return None
 
 
-def lacking_reserve(about: os.statvfs_result) -> str:
-    """Name the reserve that a file system lacks; empty if it has room. A total of 0 means no limit."""
-    reserve = min(RESERVE_BYTES, RESERVE_SHARE * about.f_blocks * about.f_frsize)
+def is_reserve_used_up(folders: Iterable[Path]) -> bool:
+    """Return whether the disk of a folder has too little left even for running tasks."""
+    return any((about := _statvfs(one)) is not None and lacking_reserve(about, LAST_SHARE) for one in folders)
+
+
+def lacking_reserve(about: os.statvfs_result, share: float = 1.0) -> str:
+    """Name the (share of a) reserve that a disk lacks; empty if it has room. A total of 0: no limit."""
+    reserve = share * min(RESERVE_BYTES, RESERVE_SHARE * about.f_blocks * about.f_frsize)
     if about.f_bavail * about.f_frsize < reserve:
         return f"{reserve / 10**6:.3g} MB"
-    files = int(min(RESERVE_FILES, RESERVE_SHARE * about.f_files))
+    files = int(share * min(RESERVE_FILES, RESERVE_SHARE * about.f_files))
     return f"{files:,} inodes" if about.f_favail < files else ""
 
 

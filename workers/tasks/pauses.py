@@ -10,7 +10,7 @@ from codeconvoy.schemas.errors import DiskFull, Paused
 from codeconvoy.schemas.job.state import GIT_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk
+from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk, is_reserve_used_up
 from codeconvoy.workers.engine.handler import AWAY
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -57,7 +57,8 @@ class Pauses:
             return True
         if task.role not in SERVICE_ROLES and (full := find_full_disk(self._folders)):
             await self.report(task, full)
-            return True
+            # An agent that can still work keeps its time limit: else one that loops would be paid for ever.
+            return is_reserve_used_up(self._folders)
         return False
 
     async def report(self, task: Task, pause: Paused) -> None:

@@ -4,7 +4,12 @@ import os
 
 import pytest
 
-from codeconvoy.workers.disk_space import find_full_disk, ignoring_full_disk, lacking_reserve
+from codeconvoy.workers.disk_space import (
+    find_full_disk,
+    ignoring_full_disk,
+    is_reserve_used_up,
+    lacking_reserve,
+)
 
 MB = 10**6
 
@@ -45,3 +50,11 @@ def test_only_a_full_disk_is_ignored(tmp_path):
         print("progress", file=output, flush=True)
     with pytest.raises(FileNotFoundError), ignoring_full_disk():
         (tmp_path / "absent").read_text()
+
+
+@pytest.mark.parametrize(("megabytes", "is_used_up"), [(400, False), (40, True)])
+def test_a_nearly_full_disk_still_has_room_for_running_tasks(monkeypatch, tmp_path, megabytes, is_used_up):
+    about = os.statvfs_result((1, 10**6, 10**6, megabytes, megabytes, 0, 0, 0, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: about)
+    assert find_full_disk([tmp_path]) is not None
+    assert is_reserve_used_up([tmp_path]) == is_used_up

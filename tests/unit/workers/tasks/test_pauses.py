@@ -42,6 +42,7 @@ def full(monkeypatch):
     monkeypatch.setattr(
         pauses, "find_full_disk", lambda _: DiskFull(f"{disks[0]} is full") if disks else None
     )
+    monkeypatch.setattr(pauses, "is_reserve_used_up", lambda _: bool(disks))
     return disks
 
 
@@ -87,6 +88,21 @@ def test_an_agent_that_ends_on_a_full_disk_waits_for_room_however_long(full, mon
         [output] = await world.do(a_task(EditWork(), deadline_seconds=60))
         assert (b"checked" in output.value, world.calls) == (True, 1)
         assert sum(pause.seconds for pause in reported(world)) >= 1_000
+
+    virtually(run)
+
+
+def test_an_endless_agent_is_stopped_in_time_on_a_disk_that_is_only_nearly_full(full, monkeypatch):
+    monkeypatch.setattr(pauses, "is_reserve_used_up", lambda _: False)
+
+    def work(task):
+        full.append(Path("/data"))
+        return asyncio.sleep(1_000, Void(reason="paid for all that time"))
+
+    async def run():
+        with pytest.raises(DiskFull):
+            await World(work).do(a_task(EditWork(), deadline_seconds=60))
+        assert clock() == pytest.approx(60, abs=2)
 
     virtually(run)
 

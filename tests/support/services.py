@@ -24,6 +24,9 @@ from codeconvoy.orchestrator.local.services import (
 from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
 from codeconvoy.schemas.errors import Unavailable
 
+PATIENT_BROKER = {"broker.session.timeout.ms": "600000"}
+"""On a busy machine a broker misses its own heartbeats, and is fenced. No test kills this one."""
+
 
 def jar_cache() -> Path:
     """Where the jars of a local Kafka are kept between sessions."""
@@ -44,7 +47,7 @@ def kafka_for_tests(data: Path) -> Iterator[str]:
             raise Unavailable("Kafka", f"CONVOY_TEST_KAFKA={given} does not answer", "Start it or unset it")
         yield given
     elif find_java() is not None:
-        local = LocalKafka(kafka_jars(jar_cache()), data)
+        local = LocalKafka(kafka_jars(jar_cache()), data, PATIENT_BROKER)
         local.start()
         try:
             yield local.bootstrap

@@ -252,12 +252,15 @@ def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None
                 "published": done.published,
                 "check_output": answer.check_output,
                 "weakened": answer.weakened,
+                "missing": done.missing,
             }
         )
     elif has_landed:
         stdout().print(plain(f"landed as change {answer.change}, {done.published}"), soft_wrap=True)
         for line in describe_findings(answer.weakened):
             stdout().print(plain(line), soft_wrap=True)
+        for path, reason in done.missing.items():
+            stdout().print(plain(f"left out: {path}: {reason}"), soft_wrap=True)
     else:
         stdout().print(plain(f"{answer.kind}: {answer.reason}"), soft_wrap=True)
         if answer.check_output:

@@ -1,7 +1,7 @@
 """The drafts of tasks: what a coding agent has left in its checkout. People read them, and propose them."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 
@@ -40,6 +40,8 @@ class Rescued:
     answer: Answer
     published: str
     """Where the result is, or why it is not published; empty if the draft has not landed."""
+    missing: Mapping[str, str] = field(default_factory=dict)
+    """Files that the agent has edited and the proposal lacks, with the reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +135,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     if state.status not in (TaskStatus.FAILED, TaskStatus.CANCELLED):
         remedy = "`convoy task show TASK --diff` shows its draft"
         raise BadInput("TASK", f"task {task.task_id} is {state.status}, not failed or cancelled", remedy)
-    draft = await draft_of(fleet, task)
+    draft, left_out = await _read_draft(fleet, task)
     if excess := excess_of(draft):
         raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
     if not draft.edits:
@@ -172,7 +174,8 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
         reason = f"no answer after {ANSWER_SECONDS:.0f} s"
         raise Unavailable("detector", reason, "The proposal is on the log: see `convoy log FILE`")
     landed = answer.kind is AnswerKind.LANDED
-    return Rescued(task_id, answer, await publish(fleet, task.workspace, answer.change) if landed else "")
+    published = await publish(fleet, task.workspace, answer.change) if landed else ""
+    return Rescued(task_id, answer, published, {file.path: file.reason for file in left_out})
 
 
 def _protected(task: Task, draft: Proposed) -> Sequence[str]:

@@ -218,6 +218,7 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
         assert how is TaskStatus.FAILED and BAD[name][1] in found, found
         draft = fleet.ask(partial(draft_of, task=job.tasks[task_id].task))
         assert f"kept-{name}.txt" in [edit.path for edit in draft.edits]
+    assert "left out: huge.bin: " in fleet.convoy("task", "rescue", states["greedy"][0]).good().out
     job = fleet.ended(silent)
     for role in SILENT:
         task_id, _, found = state_of(job, role)

@@ -191,3 +191,11 @@ def test_a_recognisable_token_is_in_no_edit_and_no_draft_unless_it_is_committed(
     assert {edit.path for edit in done.made.edits} == {"copy.txt", "old.txt"}
     assert set(done.made.left_out) == {"new.env", "main.py", TOKEN}
     assert len(done.left_out) == 4 and TOKEN not in repr(done.left_out)
+
+
+def test_a_file_of_another_clone_causes_no_new_run_of_prepare(project):
+    plant(project.root, {"repo-2/.env": "other"})
+    share(project)
+    first = project.prepare("true").directory
+    share(project, "{clone}-2/.env")
+    assert project.prepare("true").directory == first

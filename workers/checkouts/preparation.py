@@ -99,7 +99,7 @@ class Preparations:
             command,
             directory,
             tree.repositories.source.repo.path,
-            self.policy.toolchains.fingerprint(),
+            self.policy.for_project(tree.clone).toolchains.fingerprint(),
             self.policy.unsandboxed,
         )
 

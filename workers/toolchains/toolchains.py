@@ -28,7 +28,7 @@ from codeconvoy.workers.toolchains.programs import (
     outermost,
     paths_for,
 )
-from codeconvoy.workers.toolchains.shared_files import SharedFile, read_shared_files
+from codeconvoy.workers.toolchains.shared_files import SharedFile, place_files, read_shared_files
 from codeconvoy.workers.toolchains.tool_settings import ToolSettings, read_existing
 
 CERTIFICATE_VARIABLES = (
@@ -108,7 +108,8 @@ class Toolchains:
             if os.path.isabs(path) and os.path.exists(path)
         ]
         described: list[object] = [times, self.search_path, dict(self.variables), dict(self.settings_files)]
-        described += [(one.source, one.name, one.content.hex()) for one in self.shared_files]
+        placed = place_files(self.shared_files, self.project)
+        described += [(path, file.content.hex()) for path, file in placed.items()]
         return sha256(json.dumps(described, sort_keys=True).encode()).hexdigest()
 
 

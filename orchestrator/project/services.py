@@ -9,7 +9,7 @@ import yaml
 
 from codeconvoy.orchestrator.project.manifests import ProjectFiles
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.sandbox.service_presets import SCHEMES, VARIABLE, service_problems
+from codeconvoy.workers.sandbox.service_presets import POSTGRES_PREFIX, SCHEMES, VARIABLE, service_problems
 
 MAX_FILE_CHARS = 256 * 1024
 _CI = re.compile(
@@ -43,8 +43,7 @@ _PRESETS: Mapping[str, _Preset] = {
     "postgres": _Preset(
         re.compile(r"(?:actions?-)?(?:setup-)?(?:postgres(?:ql)?|postgis|pgvector|timescaledb)(?:-action)?"),
         re.compile(
-            r"(?:\w*(?:POSTGRES(?:QL)?|DATABASE|DB|SQL)_|PG_?)"
-            r"(?:HOST(?:NAME)?|SERVER|PORT|USER(?:NAME)?|PASS(?:WORD)?|NAME|DB|DATABASE)"
+            rf"{POSTGRES_PREFIX}(?:HOST(?:NAME)?|SERVER|PORT|USER(?:NAME)?|PASS(?:WORD)?|NAME|DB|DATABASE)"
         ),
         "5432",
         "PGPORT",

@@ -1,9 +1,10 @@
 """The ready-made services, and the rules that a job's services must follow."""
 
+import contextlib
 import re
 import shlex
 import sysconfig
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from urllib.parse import quote, unquote, urlsplit
 
 from codeconvoy.schemas.errors import BadInput
@@ -21,6 +22,12 @@ SCHEMES: Mapping[str, re.Pattern[str]] = {
     "redis": re.compile(r"(?:redis|valkey)://"),
 }
 """The beginnings of each preset's URLs."""
+POSTGRES_PREFIX = r"(?:\w*(?:POSTGRES(?:QL)?|DATABASE|DB|SQL)_|PG_?|DB)"
+"""A pattern for the beginnings of the variables by which projects reach PostgreSQL."""
+_LOGIN_VARIABLE = re.compile(rf"{POSTGRES_PREFIX}(?:(?P<user>USER(?:NAME)?)|NAME|DB|DATABASE)")
+_CREATABLE = re.compile(r"(?!pg_|(?:template[01]|public|none)$)[\w.@-]{1,63}", re.ASCII)
+"""Matches names that PostgreSQL neither reserves nor shortens."""
+Assignments = Iterable[tuple[str, str]]
 
 _FIND_POSTGRES = """\
 postgres=$(command -v postgres ||
@@ -48,12 +55,15 @@ exec "$server" --bind 127.0.0.1 --port %(port)d --dir "$(mktemp -d)" --save '' %
 _LISTENS = "grep -q ' 0100007F:%(port)04X 00000000:0000 0A ' /proc/net/tcp"
 
 
-def resolve(name: str, service: ServiceSpec) -> ServiceSpec:
-    """Return a valid service with the commands and variables of its preset. Its own take precedence."""
+def resolve(name: str, service: ServiceSpec, shared: Assignments = ()) -> ServiceSpec:
+    """Return a valid service with the commands and variables of its preset. Its own take precedence.
+
+    A database also accepts the logins in `shared`, the variables of files such as `.env`.
+    """
     preset = preset_of(name, service)
     if not preset:
         return service
-    made = _PRESETS[preset](service.variables)
+    made = _PRESETS[preset](service.variables, shared)
     return ServiceSpec(
         start=made.start, ready=service.ready or made.ready, variables=made.variables | service.variables
     )
@@ -96,7 +106,7 @@ def _problems(field: str, name: str, service: ServiceSpec) -> Iterator[BadInput]
         )
     elif preset:
         try:
-            _PRESETS[preset](service.variables)
+            _PRESETS[preset](service.variables, ())
         except ValueError as error:
             yield BadInput(f"{field}.variables", str(error), "Correct the port or the URL")
     for variable in service.variables:
@@ -113,7 +123,7 @@ def _problems(field: str, name: str, service: ServiceSpec) -> Iterator[BadInput]
         )
 
 
-def _postgres(variables: Mapping[str, str]) -> ServiceSpec:
+def _postgres(variables: Mapping[str, str], shared: Assignments) -> ServiceSpec:
     """Return a server that has each user and database that the variables name, and takes any password."""
     urls = _urls("postgres", variables)
     url = urlsplit(urls[0] if urls else "")
@@ -122,6 +132,9 @@ def _postgres(variables: Mapping[str, str]) -> ServiceSpec:
     port = _port(variables.get("PGPORT") or url.port or 5432)
     users = {user, variables.get("PGUSER"), *(unquote(urlsplit(one).username or "") for one in urls)}
     databases = {database, variables.get("PGDATABASE"), *(unquote(urlsplit(one).path[1:]) for one in urls)}
+    for is_user, name in _logins((*variables.items(), *shared)):
+        if _CREATABLE.fullmatch(name):
+            (users if is_user else databases).add(name)
     setup = [
         *(f"CREATE USER {_identifier(one)} SUPERUSER" for one in sorted(filter(None, users - {"postgres"}))),
         *(f"CREATE DATABASE {_identifier(one)}" for one in sorted(filter(None, databases - {"postgres"}))),
@@ -141,7 +154,18 @@ def _postgres(variables: Mapping[str, str]) -> ServiceSpec:
     )
 
 
-def _redis(variables: Mapping[str, str]) -> ServiceSpec:
+def _logins(assignments: Assignments) -> Iterator[tuple[bool, str]]:
+    """Yield the users and databases that a project's own variables name, each after whether it is a user."""
+    for variable, value in assignments:
+        if SCHEMES["postgres"].match(value):
+            with contextlib.suppress(ValueError):  # the project reports a broken URL itself
+                url = urlsplit(value.removeprefix("jdbc:"))
+                yield from ((True, unquote(url.username or "")), (False, unquote(url.path[1:])))
+        elif found := _LOGIN_VARIABLE.fullmatch(variable):
+            yield bool(found["user"]), value
+
+
+def _redis(variables: Mapping[str, str], _shared: Assignments) -> ServiceSpec:
     """Return a server that stores nothing, with the port and the password that the variables name."""
     url = urlsplit(next(iter(_urls("redis", variables)), ""))
     port = _port(variables.get("REDIS_PORT") or url.port or 6379)
@@ -159,7 +183,10 @@ def _redis(variables: Mapping[str, str]) -> ServiceSpec:
     )
 
 
-_PRESETS: Mapping[str, Callable[[Mapping[str, str]], ServiceSpec]] = {"postgres": _postgres, "redis": _redis}
+_PRESETS: Mapping[str, Callable[[Mapping[str, str], Assignments], ServiceSpec]] = {
+    "postgres": _postgres,
+    "redis": _redis,
+}
 
 
 def _urls(preset: str, variables: Mapping[str, str]) -> list[str]:

@@ -17,6 +17,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.service_presets import resolve, variables_of
 from codeconvoy.workers.sandbox.session import Session
+from codeconvoy.workers.toolchains.shared_files import place_files
 
 READY_SECONDS = 120.0
 WATCH_SECONDS = (2.0, 60.0)
@@ -116,7 +117,9 @@ class SandboxServices:
                 failures += 1
 
     async def _start(self, name: str) -> None:
-        service = resolve(name, self._services[name])
+        toolchains = self._sandbox.toolchains
+        files = place_files(toolchains.shared_files, toolchains.project).values()
+        service = resolve(name, self._services[name], [one for file in files for one in file.assignments])
         self._log.note(f"[starting service {name}]")
         self._sessions[name] = await self._sandbox.start_beside(
             ["/bin/sh", "-c", _SUPERVISOR, "sh", service.start, service.ready],

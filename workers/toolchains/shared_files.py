@@ -47,6 +47,11 @@ class SharedFile:
         return self.secrets | set(_VARIABLE.findall(self._text))
 
     @property
+    def assignments(self) -> list[tuple[str, str]]:
+        """The names that the file sets, each with its value."""
+        return [(found["name"], _value(found)) for found in _ASSIGNMENT.finditer(self._text)]
+
+    @property
     def _text(self) -> str:
         return "" if b"\0" in self.content else self.content.decode("utf-8-sig", "replace")
 
@@ -91,9 +96,13 @@ def _read(name: str, source: str) -> SharedFile:
         return SharedFile(os.path.join(os.path.realpath(folder), base), name, file.read(), mode)
 
 
+def _value(assignment: re.Match[str]) -> str:
+    return assignment["double"] or assignment["single"] or assignment["plain"] or ""
+
+
 def _find_secrets(text: str) -> Iterator[str]:
     for found in _ASSIGNMENT.finditer(text):
-        value = found["double"] or found["single"] or found["plain"] or ""
+        value = _value(found)
         if _SENSITIVE.search(found[0]) and not _SWITCH.fullmatch(value):
             yield value if spellings(value) else found[0]  # a short value alone also occurs in ordinary text
     yield from (word for word in _WORD.findall(text) if _UNBROKEN.search(word) and is_random(word))

@@ -29,16 +29,16 @@ def descendants(pid: int) -> Iterator[int]:
 
 def _read(path: str) -> str:
     try:
-        with open(path) as file:
-            return file.read()
+        with open(path, "rb", buffering=0) as file:  # a text file takes twice as long to open
+            return file.readall().decode(errors="replace")
     except OSError:  # it has ended, or may not be looked at
         return ""
 
 
 def _kibibytes(text: str, *names: str) -> int:
     """The sum of such lines as `RssAnon:  123 kB`."""
-    fields = (line.split() for line in text.splitlines())
-    return sum(int(field[1]) for field in fields if field and field[0].rstrip(":") in names)
+    values = (text.partition(f"\n{name}:")[2].partition("kB")[0] for name in names)
+    return sum(int(value) for value in values if value)
 
 
 def measure(pids: Iterable[int], memory_bytes: int) -> ProcessUsage:
@@ -51,10 +51,10 @@ def measure(pids: Iterable[int], memory_bytes: int) -> ProcessUsage:
         except OSError:  # it has ended
             continue
         threads += len(tasks)
-        # Of any thread: the first one may have ended, and then shows nothing.
+        # All threads show the same memory, except one that has ended: that shows none.
         statuses = (_read(f"/proc/{process}/task/{task}/status") for task in tasks)
-        # A process that is just ending may list no thread at all.
-        resident[process] = 1024 * max((_kibibytes(s, "RssAnon", "RssShmem") for s in statuses), default=0)
+        sizes = (_kibibytes(status, "RssAnon", "RssShmem") for status in statuses)
+        resident[process] = 1024 * next(filter(None, sizes), 0)
     if sum(resident.values()) > memory_bytes:
         for process in resident:
             exact = _kibibytes(_read(f"/proc/{process}/smaps_rollup"), "Pss_Anon", "Pss_Shmem")

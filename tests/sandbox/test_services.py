@@ -18,6 +18,8 @@ from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.sandbox.service_presets import MAX_SERVICES
 from codeconvoy.workers.sandbox.services import SandboxServices
+from codeconvoy.workers.toolchains.shared_files import SharedFile
+from codeconvoy.workers.toolchains.toolchains import Toolchains
 from tests.support.waits import WAIT_SECONDS
 
 LIMITS = replace(FOR_CHECKOUTS, wall_seconds=WAIT_SECONDS)
@@ -58,6 +60,20 @@ def test_each_sandbox_has_a_postgres_of_its_own_on_the_same_port():
 def test_postgres_follows_the_url_of_the_project_and_is_found_by_its_name():
     service = ServiceSpec(preset="postgres", variables={"TEST_DB": "postgres://ann:secret@db:5544/tests"})
     assert output("psql $TEST_DB -Atc 'select current_user'", {"db": service}) == "ann"
+
+
+@pytest.mark.postgres
+def test_postgres_accepts_the_logins_of_the_project_and_of_its_shared_files():
+    dotenv = b"""export DBUSER=ann\nDB_NAME="shop"\nREPORTS=postgres://bob:pw@localhost/sums?sslmode=disable
+SQL_USER=pg_reserved\nPGDATABASE=template1\nBROKEN=postgres://a:[b@localhost/c\n"""
+    files = (SharedFile("/home/ann/env", ".env", dotenv), SharedFile("/other/.env", "", b"DB_USER=eve"))
+    sql = (
+        "select usename from pg_user union select datname from pg_database where not datistemplate order by 1"
+    )
+    services = {"postgres": ServiceSpec(variables={"TEST_DB_NAME": "tests"})}
+    policy = SandboxPolicy(Toolchains(shared_files=files))
+    outcome = asyncio.run(beside(f"psql -U ann shop -Atc '{sql}'", services, policy=policy))
+    assert outcome.output_tail.decode().split() == ["ann", "bob", "postgres", "shop", "sums", "tests"]
 
 
 def test_redis_takes_the_port_and_the_password_of_its_url():

@@ -83,6 +83,10 @@ def project(files):
             },
         ),
         ({".travis.yml": "services: [postgresql, redis-server]"}, {"postgres": {}, "redis": {}}),
+        (
+            {".travis.yml": "{services: [postgresql], env: {DBHOST: localhost, DBUSER: ann, DBUS: x}}"},
+            {"postgres": {"DBHOST": "localhost", "DBUSER": "ann"}},
+        ),
         ({".circleci/config.yml": "jobs: {a: {docker: [{image: 'cimg/redis:7.0'}]}}"}, {"redis": {}}),
         ({".github/workflows/a.yml": "steps: [{uses: supercharge/redis-github-action@1}]"}, {"redis": {}}),
         ({"examples/compose.yaml": COMPOSE, "compose.yml": "services: [", ".travis.yml": LAUGHS}, {}),

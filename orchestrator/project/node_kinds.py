@@ -1,6 +1,7 @@
 """Detects how a Node project or workspace is installed (npm, pnpm, Yarn or Bun) and tested."""
 
 import posixpath
+import re
 import shlex
 from collections.abc import Mapping
 from typing import Any
@@ -23,6 +24,8 @@ _IN_EACH_MEMBER = {
     "bun": "bun run --filter '*' {}",
     "yarn": "yarn workspaces foreach --all --topological-dev run {}",
 }
+_WATCHES = re.compile(r"\bvitest\b(?![^;&|]*\brun\b)|\b(?:react-scripts|react-app-rewired|craco|tsdx) test\b")
+"""Matches test runners that wait for edits for ever unless `CI` is set, also without a terminal."""
 
 
 def detect_node(files: ProjectFiles) -> ProjectKind | None:
@@ -37,10 +40,19 @@ def detect_node(files: ProjectFiles) -> ProjectKind | None:
         prepare = "npm ci" if "npm" in marked else "npm install --no-package-lock"
     members = _members(files)
     name = f"Node {'workspace ' * bool(members)}with {manager}"
-    check = _run(files, manager, members, "test")
+    prefix = "CI=true " if _has_watching_tests(files, members) else ""
+    check = _run(files, manager, members, "test", prefix)
     if check and _needs_build(files, members) and (build := _run(files, manager, members, "build")):
         return ProjectKind(name, prepare, f"{build} && {check}")
-    return ProjectKind(name, prepare, check, report_node(files, manager, _script(files, _PACKAGE, "test")))
+    run = f"{check} --" if manager == "npm" else check
+    return ProjectKind(name, prepare, check, report_node(files, run, _script(files, _PACKAGE, "test")))
+
+
+def _has_watching_tests(files: ProjectFiles, members: Mapping[str, Mapping[str, Any]]) -> bool:
+    """Return whether a script `test`, or one that it names, starts a test runner in watch mode."""
+    manifests = (_PACKAGE, *members)
+    words = {"test", *(word for path in manifests for word in _script(files, path, "test").split())}
+    return any(_WATCHES.search(_script(files, path, name)) for path in manifests for name in words)
 
 
 def _script(files: ProjectFiles, manifest: str, name: str) -> str:
@@ -65,20 +77,22 @@ def _members(files: ProjectFiles) -> dict[str, Mapping[str, Any]]:
     }
 
 
-def _run(files: ProjectFiles, manager: str, members: Mapping[str, Mapping[str, Any]], script: str) -> str:
+def _run(
+    files: ProjectFiles, manager: str, members: Mapping[str, Mapping[str, Any]], script: str, prefix: str = ""
+) -> str:
     """Return the command for a script of the project, or else of its members; empty if none has it."""
     if _script(files, _PACKAGE, script):
-        return f"{manager} run {script}"
+        return f"{prefix}{manager} run {script}"
     having = [path for path in members if _script(files, path, script)]
     has_placeholder = any(script in files.table(path, "scripts") for path in members.keys() - having)
     is_old_yarn = manager == "yarn" and not _is_yarn_4(files)
     if having and not has_placeholder and not is_old_yarn:
-        return _IN_EACH_MEMBER[manager].format(script)
+        return prefix + _IN_EACH_MEMBER[manager].format(script)
     # Yarn 1 fails for a member without the script, and Yarn 2 and 3 need a plugin.
     folders = (
         shlex.quote(f"./{posixpath.dirname(path)}") for path in _dependencies_first(members) if path in having
     )
-    return " && ".join(f"(cd {folder} && {manager} run {script})" for folder in folders)
+    return " && ".join(f"(cd {folder} && {prefix}{manager} run {script})" for folder in folders)
 
 
 def _is_yarn_4(files: ProjectFiles) -> bool:

@@ -42,10 +42,12 @@ def report_gradle(check: str) -> Reporting:
     return Reporting(f"{check} --continue", "**/build/test-results/*/TEST-*.xml", "")
 
 
-def report_node(files: ProjectFiles, manager: str, script: str) -> Reporting | None:
-    """Return the commands for a test script that ends in Vitest, or in Jest with jest-junit installed."""
+def report_node(files: ProjectFiles, run: str, script: str) -> Reporting | None:
+    """Return the commands for a test script that ends in Vitest, or in Jest with jest-junit installed.
+
+    `run` is the command that passes its further arguments to the script.
+    """
     last = re.split(r"[;&|]", script)[-1].split()
-    run = f"{manager} run test --" if manager == "npm" else f"{manager} run test"
     packages = {*files.table("package.json", "devDependencies"), *files.table("package.json", "dependencies")}
     if "vitest" in last:
         command = f"{run} --reporter=default --reporter=junit --outputFile.junit={REPORT_FILE}"

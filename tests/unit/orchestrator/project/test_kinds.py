@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import json
+
 import pytest
 
 from codeconvoy.orchestrator.project.defaults import JobDefaults
@@ -10,7 +12,7 @@ from codeconvoy.orchestrator.project.manifests import ProjectFiles
 from codeconvoy.schemas.errors import BadInput
 
 TESTS = {"tests/test_a.py": ""}
-NODE = {"package.json": '{"scripts": {"test": "vitest"}}'}
+NODE = {"package.json": '{"scripts": {"test": "vitest run"}}'}
 PIP = "python3 -m venv .venv && .venv/bin/pip install"
 UV_PYTEST, PIP_PYTEST = "uv run --no-sync python -m pytest", ".venv/bin/python -m pytest"
 
@@ -194,3 +196,25 @@ def test_a_workspace_runs_the_tests_of_its_members(files, check):
 def test_gradles_check_takes_no_test_result_from_the_run_of_prepare():
     [kind] = detect_kinds(ProjectFiles({"build.gradle"}, lambda path: b""))
     assert all("--no-build-cache" in check.split() for check in (kind.check, kind.reporting.check))
+
+
+@pytest.mark.parametrize(
+    ("scripts", "is_set"),
+    [
+        ({"test": "vitest"}, True),
+        ({"test": "react-scripts test --env=jsdom"}, True),
+        ({"test": "npm run unit && npm run lint", "unit": "vitest --dom"}, True),
+        ({"test": "vitest && npm run lint"}, True),
+        ({"test": "vitest run", "test:watch": "vitest"}, False),
+        ({"test": "vitest --coverage --run"}, False),
+        ({"test": "jest"}, False),
+    ],
+)
+def test_a_test_runner_that_would_watch_for_edits_runs_once(scripts, is_set):
+    manifest = json.dumps({"scripts": scripts})
+    [alone] = detect({"package.json": manifest})
+    checks = [alone.check, *([alone.reporting.check, alone.reporting.recheck] if alone.reporting else [])]
+    for lock in ("package-lock.json", "yarn.lock"):
+        [workspace] = detect({"package.json": '{"workspaces": ["a"]}', "a/package.json": manifest, lock: ""})
+        checks.append(workspace.check.removeprefix("(cd ./a && "))
+    assert {check.startswith("CI=true ") for check in checks} == {is_set}

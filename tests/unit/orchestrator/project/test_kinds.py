@@ -1,8 +1,7 @@
 """The commands that `convoy init` detects."""
 
-from pathlib import Path
-
 import json
+from pathlib import Path
 
 import pytest
 

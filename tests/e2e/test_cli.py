@@ -235,8 +235,9 @@ def test_who_interrupts_a_run_is_told_that_the_job_goes_on(fleet: Fleet, main: M
 
 
 def edits_of_a(fleet: Fleet) -> int:
+    """Count the roles that have proposed edits: a record may be on the log twice."""
     found = [record.payload for record in fleet.proposals("by-hand")]
-    return sum(isinstance(payload, Proposed) and bool(payload.edits) for payload in found)
+    return len({payload.role for payload in found if isinstance(payload, Proposed) and payload.edits})
 
 
 def test_a_conflict_waits_for_a_person_who_resolves_it(fleet: Fleet, tmp_path: Path) -> None:

@@ -331,8 +331,10 @@ class Checkout:
             # What can't be proposed is still the program's work.
             for path in made.left_out.keys() & move.files.keys():
                 move.conflicts[path] = made.left_out[path]
+            # The rules of a submodule that comes or goes cover none of the program's files.
+            apart = tuple(f"{path}/" for path in tree.submodules.keys() ^ self._tree.submodules.keys())
             for path in () if with_markers else move.files:
-                if path.rpartition("/")[2] == ".gitignore":
+                if path.rpartition("/")[2] == ".gitignore" and not path.startswith(apart):
                     move.conflicts[path] = "its new rules may hide files that the program creates"
             if with_markers or not move.conflicts:
                 best, low = move, target + 1

@@ -12,7 +12,8 @@ from typing import Any
 from redis.asyncio import BlockingConnectionPool, Redis
 from redis.asyncio.client import Pipeline
 from redis.asyncio.connection import AbstractConnection
-from redis.exceptions import ReadOnlyError, ResponseError
+from redis.commands.core import AsyncScript
+from redis.exceptions import NoScriptError, ReadOnlyError, ResponseError
 from typing_extensions import override
 
 from codeconvoy.workers.backoff import pause_after
@@ -55,9 +56,25 @@ class FailoverRedis(Redis):
                     raise
 
     @override
+    def register_script(self, script: Any) -> AsyncScript:
+        return _FailoverScript(self, script)
+
+    @override
     def pipeline(self, transaction: bool = True, shard_hint: str | None = None) -> Pipeline:
         kind = Pipeline if transaction else _FailoverPipeline
         return kind(self.connection_pool, self.response_callbacks, transaction, shard_hint)
+
+
+class _FailoverScript(AsyncScript):
+    """A script that was perhaps loaded into the old primary, just before the failover."""
+
+    @override
+    async def __call__(self, keys: Any = None, args: Any = None, client: Any = None) -> Any:
+        keys, args = keys or (), tuple(args or ())
+        try:
+            return await super().__call__(keys, args, client)
+        except NoScriptError:  # nothing has run, and EVAL loads and runs in one step
+            return await (client or self.registered_client).eval(self.script, len(keys), *keys, *args)
 
 
 class _FailoverPipeline(Pipeline):

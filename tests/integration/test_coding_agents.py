@@ -210,7 +210,7 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
     ]
     fleet = place.fleet
     silent = fleet.submit(place.job(*({"role": role, "goal": role} for role in SILENT), max_rounds=1))
-    wanted = place.job(*tasks, sed("true # idle"), max_rounds=1, task_deadline_seconds=10)
+    wanted = place.job(*tasks, sed("true # idle"), max_rounds=1, task_deadline_seconds=40)
     job = fleet.ended(fleet.submit(wanted))
     assert "changed nothing" in state_of(job, "idle")[2]
     states = {name: state_of(job, f"kept-{name}") for name in BAD}

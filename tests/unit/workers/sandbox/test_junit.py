@@ -95,6 +95,7 @@ def test_what_ctest_could_not_run_has_failed():
         ("vitest tests", "fail pass", 0, True),  # two tests of one name
     ],
 )
+@pytest.mark.sandbox
 def test_a_retry_counts_if_the_tool_accepts_it(tmp_path, suite, attempts, status, has_failed):
     cases = (f'<testcase name="a">{"<failure/>" * (one == "fail")}</testcase>' for one in attempts.split())
     report = f'<testsuite name="{suite}">{"".join(cases)}</testsuite>'

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -115,7 +116,7 @@ def test_a_program_submits_a_job_and_waits_for_the_answer(
 ) -> None:
     program = {
         "python": lambda: [sys.executable, str(EXAMPLES / "submit.py")],
-        "java": lambda: ["java", "-cp", java_classpath(), str(EXAMPLES / "Submit.java")],
+        "java": lambda: [shutil.which("java"), "-cp", java_classpath(), str(EXAMPLES / "Submit.java")],
     }[language]()
     (tmp_path / "job.json").write_text(json.dumps(job, indent=2))
     (tmp_path / "bad.json").write_text(json.dumps({**job, "repository": str(tmp_path / "gone")}))

@@ -8,7 +8,8 @@ from tests.support.fleets import Fleet
 from tests.support.git_repos import repository, tree_of
 from tests.support.llm_server import Asked, ModelServer
 
-KEY = "sk-the-real-key-0123456789abcdef"
+KEY = "the-real-key-0123456789abcdef"
+"""It has the format of no known service, because no draft keeps a conversation with such a token."""
 CALC = b'"""Sums."""\n\n\ndef add(a, b):\n    return a - b\n\n\ndef double(a):\n    return a + a\n'
 FILES = {
     "calc.py": CALC,

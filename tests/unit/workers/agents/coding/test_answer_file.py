@@ -2,6 +2,7 @@
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -27,7 +28,7 @@ def ask(script):
     role = Role("r", RoleKind.EDIT, "", CODING_AGENT, options={"argv": f"sh -c 'f={COUNT.path}; {script}'"})
     checkout, calls = (
         SimpleNamespace(tree=SimpleNamespace(shared=())),
-        SimpleNamespace(failure=None, in_flight=0),
+        SimpleNamespace(failure=None, in_flight=0, note_own_failure=AsyncMock()),
     )
 
     async def run():

@@ -56,7 +56,7 @@ class FailoverRedis(Redis):
                     raise
 
     @override
-    def register_script(self, script: Any) -> AsyncScript:
+    def register_script(self, script: Any) -> AsyncScript:  # type: ignore[override]
         return _FailoverScript(self, script)
 
     @override
@@ -74,7 +74,8 @@ class _FailoverScript(AsyncScript):
         try:
             return await super().__call__(keys, args, client)
         except NoScriptError:  # nothing has run, and EVAL loads and runs in one step
-            return await (client or self.registered_client).eval(self.script, len(keys), *keys, *args)
+            client = client or self.registered_client
+            return await client.execute_command("EVAL", self.script, len(keys), *keys, *args)
 
 
 class _FailoverPipeline(Pipeline):

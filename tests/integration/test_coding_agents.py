@@ -193,11 +193,12 @@ def test_work_that_is_undone_after_a_notice_is_reported(place: Place) -> None:
     assert fleet.audit().clean
 
 
+TOKEN = "echo ghp_$(head -c 99 /dev/urandom | base64 | tr -dc A-Za-z0-9 | head -c 36)"
 BAD = {
     "slow": ("while :; do echo busy; sleep 0.2; done", "not done"),
     "outside": ("echo no > calc.py", "it edits calc.py"),
     "silent": ("sleep 1000", "is stuck"),
-    "failed": ("echo 'out of luck' >&2; exit 3", "exit status 3: out of luck"),
+    "failed": (f"{TOKEN} > kept-token; echo 'out of luck' >&2; exit 3", "exit status 3: out of luck"),
     "greedy": ("head -c 9000000 /dev/urandom > huge.bin", "too large"),
 }
 """What an agent does after it has written a file, and the reason why its task fails."""
@@ -218,7 +219,7 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
         assert how is TaskStatus.FAILED and BAD[name][1] in found, found
         draft = fleet.ask(partial(draft_of, task=job.tasks[task_id].task))
         assert f"kept-{name}.txt" in [edit.path for edit in draft.edits]
-    assert "left out: huge.bin: " in fleet.convoy("task", "rescue", states["greedy"][0]).good().out
+    assert "left out: kept-token: " in fleet.convoy("task", "rescue", states["failed"][0]).good().out
     job = fleet.ended(silent)
     for role in SILENT:
         task_id, _, found = state_of(job, role)

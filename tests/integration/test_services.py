@@ -192,9 +192,8 @@ def test_a_redis_that_was_left_over_is_ended_by_the_next_fleet(tmp_path: Path) -
     chosen.stop()
 
 
-def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_path, monkeypatch):
-    # On a busy machine, writing the archive takes longer than a broker otherwise gets to stop.
-    monkeypatch.setattr("codeconvoy.orchestrator.local.services._STOP_SECONDS", WAIT_SECONDS)
+@pytest.mark.jdk  # the bundled Java can't write a class archive
+def test_a_kafka_that_was_left_over_is_ended_before_the_next_has_its_data(tmp_path: Path) -> None:
     jars, data = tmp_path / "jars", tmp_path / "kafka"
     jars.mkdir()
     for jar in kafka_jars(jar_cache()).glob("*.jar"):

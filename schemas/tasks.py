@@ -269,6 +269,27 @@ class Task(_Part, frozen=True, kw_only=True):
     """The job's `hooks`."""
 
     @property
+    def subject(self) -> str:
+        """The file that the task changes or judges; empty if it has none, or its agent finds the files."""
+        return self.work.test_path if isinstance(self.work, TestWork) else self.path
+
+    @property
+    def prepare(self) -> str:
+        """The `prepare` command of the task's checkout; empty if it has none."""
+        has_checkout = EditWork | ReviewWork | AddTestsWork | PlanWork | TrialWork | RunWork | CheckWork
+        return self.work.prepare if isinstance(self.work, has_checkout) else ""
+
+    @property
+    def feedback(self) -> tuple[str, ...]:
+        """The reasons why an author's earlier rounds were not accepted, the latest last."""
+        return self.work.feedback if isinstance(self.work, EditWork | TestWork) else ()
+
+    @property
+    def continues(self) -> tuple[str, ...]:
+        """The tasks of earlier jobs whose work this one continues, the latest first."""
+        return self.work.continues if isinstance(self.work, EditWork) else ()
+
+    @property
     def messages(self) -> tuple[UserMessage, ...]:
         """The user's messages to the task's agent."""
         return self.work.messages if isinstance(self.work, EditWork) else ()

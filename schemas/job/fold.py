@@ -73,7 +73,7 @@ from codeconvoy.schemas.results import (
     Tested,
     Worked,
 )
-from codeconvoy.schemas.tasks import AddTestsWork, EarlierProposal, EditWork, Task, TestWork
+from codeconvoy.schemas.tasks import AddTestsWork, EarlierProposal, TestWork
 from codeconvoy.schemas.votes import PERSON
 
 
@@ -177,7 +177,7 @@ def _on_answered(step: Step, fact: RoundAnswered) -> None:
     if isinstance(fact.result, Worked | Asked) and fact.result.delivered > state.delivered:
         state = msgspec.structs.replace(state, delivered=fact.result.delivered)
     state = after_round(state, fact)
-    if has_landed and isinstance(fact.result, Asked) and isinstance(state.task.work, EditWork):
+    if has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:
         on_asked(step, state, fact.result)
     elif has_landed:
         _on_landed(step, state, fact)
@@ -234,7 +234,7 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     work, result, changed = state.task.work, fact.result, fact.changed
     if result is None and kind_of(work).result is Worked:
         # The first answer was lost: its own file, at least, is to be judged.
-        result, changed = Worked(), tuple(filter(None, [subject(state.task)]))
+        result, changed = Worked(), tuple(filter(None, [state.task.subject]))
     if changed:
         is_first_test = isinstance(work, TestWork) and not state.changed
         step.count(changes=1, tests_written=is_first_test)
@@ -353,7 +353,7 @@ def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
 
 def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
     """Have a proposal done again on the files as they are now or, without a round left, by a person."""
-    of_file = strategies_for(step.spec.overrides, subject(state.task)) or step.spec.strategies
+    of_file = strategies_for(step.spec.overrides, state.task.subject) or step.spec.strategies
     listed = of_file if answer.stale else answer.strategies
     tried = "".join(f"\n{one.strategy}: {one.reason}" for one in answer.tried)
     if answer.stale and step.can_retry(state):
@@ -410,11 +410,6 @@ def _may_help(state: TaskState, answer: Answer) -> bool:
             return kind_of(state.task.work).is_authored and not answer.tried
         case _:
             return True
-
-
-def subject(task: Task) -> str:
-    """The file that a task is to change; empty if its agent finds the files."""
-    return task.work.test_path if isinstance(task.work, TestWork) else task.path
 
 
 def _fail(step: Step, state: TaskState, reason: str) -> None:

@@ -351,9 +351,8 @@ def _drop_tests(step: Step, unit: Unit, cause: str) -> None:
 
 def _take_out(step: Step, unit: Unit, tasks: tuple[str, ...], paths: tuple[str, ...], reason: str) -> None:
     task_id = ids.task_id(step.job.job_id, "revert", GIT_ROLE, unit.unit_id, unit.visits + 1)
-    works = [step.tasks[one].task.work for one in tasks]
     if not step.spec.retry.follow_up:  # a follow-up builds on work that was accepted
-        tasks += tuple(one for work in works if isinstance(work, EditWork) for one in work.continues)
+        tasks += tuple(one for own in tasks for one in step.tasks[own].task.continues)
     work = RevertWork(job_id=step.job.job_id, paths=paths, reason=reason, tasks=tasks)
     step.send_to_service(task_id, work, paths[0], unit.unit_id)
     _enter(step, unit, Stage.REVERT, task_id, reason=reason)

@@ -13,6 +13,7 @@ from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import Happening, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
 from codeconvoy.schemas.messages import (
     MAX_QUESTION_CHARS,
@@ -47,7 +48,7 @@ def without_answer(state: TaskState) -> TaskState:
 
 def _check_recipient(state: TaskState, sent: MessageSent) -> None:
     task, question = state.task, state.question
-    if not isinstance(task.work, EditWork):
+    if not kind_of(task.work).takes_messages:
         reason = f"task {task.task_id} of role {task.role} is not the author of a change"
         raise BadInput("task_id", reason, "Only authors take messages: `convoy tasks` lists them")
     if sent.question and (question is None or question.number != sent.question):

@@ -17,6 +17,8 @@ from codeconvoy.schemas.topics import file_key
 class WorkRules:
     """How one kind of work is dispatched, stored and retried."""
 
+    label: str
+    """The name of the work in output for people, in lower case."""
     result: type[results.Result]
     role: str = ""
     """The service role whose queue and executor handle the work. Empty: the job names an agent's role."""
@@ -24,6 +26,10 @@ class WorkRules:
     """The result costs tokens or minutes, so it is stored and replayed if the task is delivered again."""
     is_authored: bool = False
     """An agent writes files, and can correct them in another round."""
+    takes_messages: bool = False
+    """The task is the author of a change: it takes the user's messages, and its agent may ask questions."""
+    runs_commands: bool = False
+    """The work runs the project's check or tests, and their output is stored."""
     is_judgement: bool = False
     """The result counts only while the judged files are unchanged."""
     is_essential: bool = False
@@ -46,24 +52,41 @@ class WorkRules:
 
 
 _KINDS: Mapping[type[tasks.Work], WorkRules] = {
-    tasks.EditWork: WorkRules(results.Worked, is_stored=True, is_authored=True),
-    tasks.TestWork: WorkRules(results.Worked, is_stored=True, is_authored=True),
-    tasks.ReviewWork: WorkRules(results.Reviewed, is_stored=True, is_judgement=True),
-    tasks.AddTestsWork: WorkRules(results.Worked, is_stored=True),
-    tasks.TrialWork: WorkRules(results.Tested, RUNNER_ROLE, is_stored=True),
-    tasks.ReleaseWork: WorkRules(results.Worked, MERGE_ROLE),
-    tasks.PlanWork: WorkRules(results.Planned, is_stored=True, is_essential=True),
-    tasks.RunWork: WorkRules(results.Tested, RUNNER_ROLE, is_stored=True, is_judgement=True),
+    tasks.EditWork: WorkRules(
+        "edit", results.Worked, is_stored=True, is_authored=True, takes_messages=True, runs_commands=True
+    ),
+    tasks.TestWork: WorkRules("test", results.Worked, is_stored=True, is_authored=True),
+    tasks.ReviewWork: WorkRules("review", results.Reviewed, is_stored=True, is_judgement=True),
+    tasks.AddTestsWork: WorkRules("tests", results.Worked, is_stored=True),
+    tasks.TrialWork: WorkRules("tests", results.Tested, RUNNER_ROLE, is_stored=True, runs_commands=True),
+    tasks.ReleaseWork: WorkRules("release", results.Worked, MERGE_ROLE),
+    tasks.PlanWork: WorkRules("plan", results.Planned, is_stored=True, is_essential=True),
+    tasks.RunWork: WorkRules(
+        "run", results.Tested, RUNNER_ROLE, is_stored=True, runs_commands=True, is_judgement=True
+    ),
     tasks.CheckWork: WorkRules(
-        results.Checked, RUNNER_ROLE, is_stored=True, is_essential=True, follows_close=True
+        "check",
+        results.Checked,
+        RUNNER_ROLE,
+        is_stored=True,
+        runs_commands=True,
+        is_essential=True,
+        follows_close=True,
     ),
-    tasks.MergeWork: WorkRules(results.Worked, MERGE_ROLE, continues_round=True, failure=Unmerged),
+    tasks.MergeWork: WorkRules("merge", results.Worked, MERGE_ROLE, continues_round=True, failure=Unmerged),
     tasks.GateWork: WorkRules(
-        results.Worked, RUNNER_ROLE, continues_round=True, failure=None, is_shared=True
+        "gate",
+        results.Worked,
+        RUNNER_ROLE,
+        runs_commands=True,
+        continues_round=True,
+        failure=None,
+        is_shared=True,
     ),
-    tasks.ImportWork: WorkRules(results.Imported, GIT_ROLE, is_essential=True),
-    tasks.RevertWork: WorkRules(results.Worked, GIT_ROLE, extra_rounds=3),
+    tasks.ImportWork: WorkRules("import", results.Imported, GIT_ROLE, is_essential=True),
+    tasks.RevertWork: WorkRules("revert", results.Worked, GIT_ROLE, extra_rounds=3),
     tasks.PublishWork: WorkRules(
+        "publish",
         results.Published,
         GIT_ROLE,
         follows_close=True,
@@ -79,7 +102,9 @@ def kind_of(work: tasks.Work) -> WorkRules:
     kind = _KINDS[type(work)]
     match work:
         case tasks.CheckWork(is_preflight=True):
-            return replace(kind, follows_close=False)
+            return replace(kind, label="preflight", follows_close=False)
+        case tasks.ReviewWork(ballots=ballots) if ballots:
+            return replace(kind, label="arbitration")
         case tasks.PublishWork(is_interim=True):  # the job publishes again at its end
             return replace(kind, follows_close=False, survives_cancel=False, extra_rounds=0, waits_for=())
         case tasks.MergeWork(merge=merge) if merge.strategy is Strategy.SEMANTIC:

@@ -1,13 +1,15 @@
-"""Lets modules that have moved be imported by their old names. To move a module, add a row to `MOVED`."""
+"""Keeps the old names of moved modules importable. To move a module or a package, add a row to `MOVED`."""
 
+import os
 import sys
 import warnings
 from collections.abc import Mapping
 from importlib import import_module
-from importlib.machinery import ModuleSpec
-from types import ModuleType
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from types import CodeType, ModuleType
 
 _PACKAGE = "codeconvoy."
+_ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.connection": ("orchestrator.fleet.connection",),
     "orchestrator.job_file": ("orchestrator.jobs.job_file",),
@@ -69,32 +71,95 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.tasks.coding_agent_tasks": ("workers.tasks.coding.executor",),
     "workers.tasks.coding_agent_work": ("workers.tasks.coding.editing",),
 }
-"""The modules that hold the names of each old one now. A package that has moved needs a row, too."""
+"""The modules that now hold the names of each old one.
+
+A package's row also covers the modules in it, unless they have their own. A target that has moved again is
+followed. A name that is in use again keeps its new meaning.
+"""
+
+
+def _source_file(name: str) -> str | None:
+    stem = os.path.join(_ROOT, *name.split("."))
+    return next(filter(os.path.isfile, (os.path.join(stem, "__init__.py"), f"{stem}.py")), None)
+
+
+def _closest_row(name: str) -> str:
+    """Return the longest prefix of a name that is in `MOVED`, or "" if there is none."""
+    while name and name not in MOVED:
+        name = name.rpartition(".")[0]
+    return name
+
+
+def current_names(name: str, followed: tuple[str, ...] = ()) -> list[str]:
+    """Return the existing modules that a name leads to. All names are without `codeconvoy.`.
+
+    Args:
+        name: an old or a current name.
+        followed: the rows that led to it. A package that moved into itself would match its row for ever.
+    """
+    if _source_file(name):
+        return [name]
+    row = _closest_row(name)
+    if not row or row in followed:
+        return []
+    targets = (target + name.removeprefix(row) for target in MOVED[row])
+    return [found for target in targets for found in current_names(target, (*followed, row))]
+
+
+def _has_moved_members(name: str) -> bool:
+    return any(row.startswith(f"{name}.") for row in MOVED)
+
+
+def _only_module(name: str) -> str | None:
+    """Return the source file of an old name's successor, if that is a single module and no package."""
+    files = [_source_file(successor) or "" for successor in current_names(name)]
+    is_package = _has_moved_members(name) or any(file.endswith("__init__.py") for file in files)
+    return files[0] if len(files) == 1 and not is_package else None
 
 
 class _MovedModules:
-    """The finder and loader of the old names. Python asks it last, so other imports do not pay for it."""
+    """The finder and loader of the old names."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        if not name.startswith(_PACKAGE) or name.removeprefix(_PACKAGE) not in MOVED:
+        old = name.removeprefix(_PACKAGE)
+        if old == name or _source_file(old) or not (current_names(old) or _has_moved_members(old)):
             return None
+        file = _only_module(old)
         # Inheriting from importlib.abc.Loader would slow down each start of `convoy merge`.
-        return ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
+        return ModuleSpec(name, self, origin=file, is_package=file is None)  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
-        successors = [_PACKAGE + name for name in MOVED[module.__name__.removeprefix(_PACKAGE)]]
-        message = f"{module.__name__} is deprecated. Its names are now in {', '.join(successors)}"
-        warnings.warn(message, DeprecationWarning, stacklevel=2)
-        if len(successors) == 1:
+        old = module.__name__.removeprefix(_PACKAGE)
+        successors = _warn(old)
+        if _only_module(old):
             # One object under both names, so that setting an attribute has its effect under either.
             sys.modules[module.__name__] = import_module(successors[0])
             return
+        # An old package stays an object of its own, with an empty path: imports from it then come back to
+        # this finder. With its successor's path, Python would load each module a second time.
         for successor in reversed(successors):
-            names = vars(import_module(successor))
-            vars(module).update({name: value for name, value in names.items() if not name.startswith("_")})
+            for name, value in vars(import_module(successor)).items():
+                if not name.startswith("_") and value is not sys.modules.get(f"{successor}.{name}", module):
+                    setattr(module, name, value)
+
+    def get_code(self, name: str) -> CodeType | None:
+        """Return the successor's code, for `python -m`."""
+        old = name.removeprefix(_PACKAGE)
+        _warn(old)
+        file = _only_module(old)
+        return SourceFileLoader(name, file).get_code(name) if file else None
+
+
+def _warn(old: str) -> list[str]:
+    """Warn the importer of an old name, and return the full names of its successors."""
+    successors = [_PACKAGE + name for name in current_names(old)]
+    if successors:  # otherwise a package was dissolved, and each of its modules warns
+        message = f"{_PACKAGE}{old} is deprecated. Its names are now in {', '.join(successors)}"
+        warnings.warn(message, DeprecationWarning, stacklevel=3)
+    return successors
 
 
 _FINDER = _MovedModules()
@@ -103,4 +168,5 @@ _FINDER = _MovedModules()
 def find_moved_modules() -> None:
     """Add the old names to Python's import system. Each top-level package calls this."""
     if _FINDER not in sys.meta_path:
-        sys.meta_path.append(_FINDER)
+        # First, or the `__pycache__` that git leaves of a moved package would be imported as a namespace.
+        sys.meta_path.insert(0, _FINDER)

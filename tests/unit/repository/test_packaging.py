@@ -1,6 +1,9 @@
 """Reads pyproject.toml and the lock files: what is declared is what is there, and what is installed."""
 
 import re
+import shutil
+import subprocess
+import sys
 import tomllib
 from typing import Any
 
@@ -24,10 +27,21 @@ def pins(name: str) -> dict[str, str]:
     }
 
 
-def test_every_subpackage_is_listed() -> None:
-    folders = {path.parent.relative_to(ROOT) for top in TOP for path in (ROOT / top).rglob("__init__.py")}
-    names = {f"codeconvoy.{'.'.join(folder.parts)}" for folder in folders}
-    assert set(project()["tool"]["setuptools"]["packages"]) == names
+def test_the_build_has_every_source_and_data_file(tmp_path) -> None:
+    source, built = tmp_path / "source", tmp_path / "built"
+    for top in TOP:
+        shutil.copytree(ROOT / top, source / top, ignore=shutil.ignore_patterns("__pycache__"))
+    for name in ("pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, source)
+    files = {path.relative_to(source) for top in TOP for path in (source / top).rglob("*") if path.is_file()}
+    build = [sys.executable, "-c", "import setuptools; setuptools.setup()", "-q", "build_py", "-d", built]
+    subprocess.run(build, cwd=source, check=True)
+    packed = {path.relative_to(built / "codeconvoy") for path in built.rglob("*") if path.is_file()}
+    # The demo runs only from a clone.
+    assert {path.parts[-2:] for path in files ^ packed} == {
+        ("demo", "job.yaml"),
+        ("demo", "requirements.txt"),
+    }
 
 
 @pytest.mark.parametrize("name", ["requirements.lock", "requirements-dev.lock"])

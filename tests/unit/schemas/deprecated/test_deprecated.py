@@ -12,7 +12,7 @@ from codeconvoy.orchestrator import merge_command
 from codeconvoy.orchestrator.audit.report import Check, Report
 from codeconvoy.orchestrator.jobs.job_json import parse_json
 from codeconvoy.orchestrator.jobs.job_yaml import parse
-from codeconvoy.schemas.deprecated.modules import MOVED
+from codeconvoy.schemas.deprecated.modules import MOVED, current_names
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
 
@@ -54,11 +54,15 @@ def test_an_old_plug_in_runs_and_is_shown_its_line():
 
 @pytest.mark.parametrize("old", MOVED)
 def test_each_moved_module_has_the_names_of_its_successor(old):
+    new = current_names(old)[0]
+    assert new != old, "the name is in use again: offer the old names there, and delete the row"
     sys.modules.pop(f"codeconvoy.{old}", None)
-    with pytest.warns(DeprecationWarning, match=MOVED[old][0]):
+    with pytest.warns(DeprecationWarning) as notices:
         module = import_module(f"codeconvoy.{old}")
-    successor = vars(import_module(f"codeconvoy.{MOVED[old][0]}"))
-    assert all(getattr(module, name) is value for name, value in successor.items() if name[0] != "_")
+    assert any(new in str(notice.message) for notice in notices)
+    for name, value in vars(import_module(f"codeconvoy.{new}")).items():
+        if name[0] != "_" and f"codeconvoy.{new}.{name}" not in sys.modules:
+            assert getattr(module, name) is value
 
 
 def test_old_metrics_follow_their_successors():

@@ -2,7 +2,7 @@
 #
 # The roles that need no model run by default. The others are in the profiles `models` and `agents`:
 #   ANTHROPIC_API_KEY=… OPENAI_API_KEY=… docker compose -f deploy/compose.yaml --profile agents up -d --build
-# docs/operating.md lists all profiles.
+# docs/guides/deployment.md lists all profiles.
 # Repositories go into CONVOY_REPOSITORIES on the host (./repositories beside this file by default) and
 # are named as /repositories/NAME in a job. CONVOY_UID must own them: git refuses other people's.
 #   docker compose -f deploy/compose.yaml run --rm convoy run /repositories/job.yaml

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 
 class MergeRule(StrEnum):
-    """A kind of conflict that is resolved on syntax trees. docs/merging.md has an example of each."""
+    """A kind of conflict that is resolved on syntax trees. docs/guides/conflicts.md has examples."""
 
     IMPORTS = "imports"
     LAYOUT = "layout"

@@ -1,1 +1,1 @@
-"""The benchmarks of `make bench`. docs/performance.md has their results."""
+"""The benchmarks of `make bench`. docs/design/performance.md has their results."""

@@ -1,4 +1,4 @@
-"""Jobs from any program: the examples of docs/submitting.md, and whatever else may be submitted."""
+"""Jobs from any program: the examples of docs/guides/submitting.md, and whatever else is submitted."""
 
 import json
 import os
@@ -100,7 +100,7 @@ def test_kcat_submits_a_job_and_shows_its_answer(
     fleet: Fleet, job: Mapping[str, Any], tmp_path: Path
 ) -> None:
     (tmp_path / "job.json").write_text(json.dumps(job, indent=2))
-    page = (DOCS / "submitting.md").read_text()
+    page = (DOCS / "guides" / "submitting.md").read_text()
     submit, look = re.search(r"```sh\n(jq .*)\n(kcat .*)\n```", page).groups()  # type: ignore[union-attr]
     commands = [text.replace("convoy.sub", f"{fleet.prefix}.sub") for text in (submit, look)]
     done = run(fleet, ["sh", "-ec", commands[0]], tmp_path)

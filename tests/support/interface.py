@@ -28,7 +28,7 @@ from codeconvoy.workers.engine.metrics import Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.roles import factory, registry
 
-PAGE = Path(__file__).parents[2] / "docs" / "agents.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "python-api.md"
 PYTHON = "python "
 
 
@@ -101,8 +101,7 @@ def _metrics():
 
 def python_names():
     """Yield the Python names that the manual lists and their members, with their parameters."""
-    section = PAGE.read_text().partition("## The Python API")[2]
-    for short, cell in re.findall(r"^\| `([\w.]+)` \|(.*?)\|", section, re.MULTILINE):
+    for short, cell in re.findall(r"^\| `([\w.]+)` \|(.*?)\|", PAGE.read_text(), re.MULTILINE):
         chosen = re.findall(r"`(\w+)`", cell)
         module = pkgutil.resolve_name(f"codeconvoy.{short}")
         for name in chosen or _defined_in(module):

@@ -3,7 +3,7 @@
     pkg/shapes.py
     class Shape(Base):
         def area(self) -> float: ...
-    docs/shapes.md
+    notes/shapes.md
 
 Of the definitions those that matter most to a task, as a stub file would have them; of other files
 and languages the paths, nearest first. What is not there is counted.

@@ -210,7 +210,7 @@ def judge(outcome: CommandOutcome, report: TestReport, limits: Limits, *, tests:
     elif outcome.junit is not None and outcome.junit.failed:
         reason = f"its report lists {min(map(str, outcome.junit.failed))!r} as failed"
     elif tests and not report.passed:
-        reason = "unittest or pytest reported no test that passed (see docs/security.md)"
+        reason = "unittest or pytest reported no test that passed (see docs/design/security.md)"
     else:
         return counted
     if outcome.exit_code != 0:

@@ -18,7 +18,7 @@ from codeconvoy.workers.sandbox.launcher.plan import NOBODY, SOCKETS, write_sett
 OPEN_SECONDS = 60.0
 """For the opener to answer: on a busy machine a process may wait for its turn."""
 _DESCRIPTORS = 4 + SOCKETS
-_REMEDY = "See docs/security.md"
+_REMEDY = "See docs/design/security.md"
 IMPORT_LAUNCHER = "import sys; sys.path.append(sys.argv.pop(1)); from launcher import "
 """A module, since a script is compiled anew in each run; without the package, which is slow to import."""
 _START_OPENER = f"{IMPORT_LAUNCHER}opener; opener.main(sys.argv)"

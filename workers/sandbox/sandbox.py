@@ -3,7 +3,7 @@
 A program in a sandbox sees a checkout, a home directory, the system's programs and the user's
 toolchains. It has no privileges, an environment of its own, and a network with nothing but itself and what
 `forwarding` lets through. What it writes is in one limited file system in memory. If the sandbox or one of
-the limits is unavailable, nothing runs, unless the worker was started to allow that. docs/security.md
+the limits is unavailable, nothing runs, unless the worker was started to allow that. docs/design/security.md
 describes what is trusted and what is not.
 """
 
@@ -46,7 +46,7 @@ from codeconvoy.workers.sandbox.session import PipeEnd, Session
 from codeconvoy.workers.toolchains.shared_files import place_files
 
 _PROBE_SECONDS = 120.0
-_REMEDY = "See docs/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
+_REMEDY = "See docs/design/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
 _OVERHEAD = 4
 """Processes of the sandbox itself, which the limit must not count."""
 _START_LAUNCHER = f"{IMPORT_LAUNCHER}main; main.main(sys.argv)"
@@ -320,7 +320,7 @@ class Sandbox:
         if not report:
             await session.kill()
             said = session.errors() + b"".join([chunk async for chunk in session.chunks()])
-            raise Unavailable("Sandbox", said.decode(errors="replace")[-500:], "See docs/security.md")
+            raise Unavailable("Sandbox", said.decode(errors="replace")[-500:], "See docs/design/security.md")
         session.unset_limits = tuple(json.loads(report)["unset"])
         if session.unset_limits and not self._lenient:
             await session.kill()

@@ -1,4 +1,4 @@
-# docs/kubernetes.md has examples. Secrets are never values: the chart only names Secrets that exist.
+# docs/guides/kubernetes.md has examples. Secrets are never values: the chart only names Secrets that exist.
 
 # The image of deploy/Dockerfile. None is published, so push it to a registry of your own.
 image:
@@ -48,7 +48,7 @@ defaults:
   resources:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 2Gi }
-  # NAME: value, or NAME: { secretKeyRef: { name: …, key: … } }. See docs/settings.md.
+  # NAME: value, or NAME: { secretKeyRef: { name: …, key: … } }. See docs/reference/settings.md.
   env: {}
   # Secrets whose keys all become variables.
   envFromSecrets: []

@@ -167,7 +167,8 @@ def test_bad_values_are_refused_with_their_name(tmp_path, values, message):
 
 
 def test_the_examples_of_the_page_work_one_after_the_other(tmp_path):
-    examples = [yaml.safe_load(block.text) for block in blocks("yaml") if block.page == "docs/kubernetes.md"]
+    page = "docs/guides/kubernetes.md"
+    examples = [yaml.safe_load(block.text) for block in blocks("yaml") if block.page == page]
     assert "convoy-claude-code" in render(tmp_path, examples[0])["Deployment"]
     assert render(tmp_path, *examples).keys() >= {"Ingress", "PodMonitor", "PrometheusRule", "ScaledObject"}
 

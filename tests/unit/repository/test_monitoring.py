@@ -22,7 +22,8 @@ from tests.support.pages import ROOT, anchors
 from tests.support.prometheus import RULES, alerts, promtool
 from tests.support.scripted_provider import Server
 
-PAGE = ROOT / "docs" / "operating.md"
+PAGE = ROOT / "docs" / "reference" / "metrics.md"
+RUNBOOK = ROOT / "docs" / "guides" / "runbook.md"
 HEALTHY = {
     'convoy_healthy{component="orchestrator"}': "1x60",
     'convoy_healthy{component="projector"}': "1x60",
@@ -91,7 +92,7 @@ def test_the_page_lists_every_metric(exposed: str) -> None:
     listed = re.findall(r"^\| `(convoy_\w+)` ", PAGE.read_text(), re.MULTILINE)
     deprecated = set(re.findall(r"^# HELP (\w+) Deprecated", exposed, re.MULTILINE))
     assert sorted(listed) == sorted(known(exposed) - deprecated)
-    assert deprecated <= names_in((ROOT / "docs" / "upgrading.md").read_text())
+    assert deprecated <= names_in((ROOT / "docs" / "guides" / "upgrading.md").read_text())
 
 
 def queries() -> Iterator[str]:
@@ -126,7 +127,7 @@ def test_the_configuration_is_valid() -> None:
 def test_every_alert_has_a_runbook() -> None:
     for alert in alerts().values():
         page, _, anchor = alert["annotations"]["runbook"].partition("#")
-        assert ROOT / page == PAGE and anchor in anchors(PAGE)
+        assert ROOT / page == RUNBOOK and anchor in anchors(RUNBOOK)
 
 
 @pytest.mark.prometheus

@@ -35,8 +35,13 @@ LANGUAGES = {"sh", "console", "yaml", "toml", "json", "python", "dockerfile", "m
 KEYS = dict.fromkeys(("anthropic", "openai", "gemini", "gpu"), "a-key")
 JOB: Mapping[str, Any] = {"goal": "A goal", "files": ["**"], "pipeline": {"generate": ["isort"]}}
 """For examples that show only some fields of a job."""
-ANSWERS: Mapping[str, Any] = {"docs/agents.md": ProgramAnswer, "docs/submitting.md": SubmissionAnswer}
+ANSWERS: Mapping[str, Any] = {
+    "docs/guides/extending.md": ProgramAnswer,
+    "docs/guides/submitting.md": SubmissionAnswer,
+}
 """What the lines of the JSON on a page are."""
+SOURCE = ("schemas", "workers", "orchestrator", "deploy")
+SOURCE_SUFFIXES = {".py", ".html", ".js", ".json", ".sh", ".toml", ".tpl", ".txt", ".yaml", ".yml"}
 
 
 def test_every_block_has_a_language() -> None:
@@ -78,9 +83,9 @@ def test_commands_within_sentences_exist() -> None:
 
 @pytest.fixture(scope="module")
 def roles(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, Role]:
-    """The roles of a fleet that is set up as docs/models.md describes it."""
+    """The roles of a fleet that is set up as docs/guides/models.md describes it."""
     file = tmp_path_factory.mktemp("roles") / "roles.toml"
-    file.write_text(next(block.text for block in blocks("toml") if block.page == "docs/models.md"))
+    file.write_text(next(block.text for block in blocks("toml") if block.page == "docs/guides/models.md"))
     return load_roles(file)
 
 
@@ -138,9 +143,27 @@ def test_links_lead_somewhere(page: Path) -> None:
         assert not anchor or anchor in anchors(there), target
 
 
+def test_pages_that_the_source_names_exist() -> None:
+    """Messages, docstrings and alerts name pages by their path from the top of the repository."""
+    files = [
+        ROOT / "Makefile",
+        ROOT / "CONTRIBUTING.md",
+        *(file for top in SOURCE for file in (ROOT / top).rglob("*") if file.suffix in SOURCE_SUFFIXES),
+    ]
+    named = {
+        (str(file.relative_to(ROOT)), path, anchor)
+        for file in files
+        for path, anchor in re.findall(r"\b(docs/[\w/-]+\.(?:md|yaml))(?:#([\w-]+))?", file.read_text())
+    }
+    assert named
+    for file, path, anchor in sorted(named):
+        assert (ROOT / path).exists(), f"{file} names {path}"
+        assert not anchor or anchor in anchors(ROOT / path), f"{file} names {path}#{anchor}"
+
+
 def test_every_page_is_linked_from_the_readme() -> None:
     linked = {str(token.attrs.get("href")) for token in inline(ROOT / "README.md")}
-    assert {str(page.relative_to(ROOT)) for page in PAGES} - linked <= {"README.md", "docs/job-life-cycle.md"}
+    assert {str(page.relative_to(ROOT)) for page in PAGES} - linked <= {"README.md"}
 
 
 def test_pages_use_plain_words() -> None:
@@ -171,18 +194,20 @@ def options_of(provider: str) -> set[str]:
 
 
 def test_the_tables_list_all_options() -> None:
-    assert first_cells("models.md", "option") == options_of("openai")
-    assert first_cells("coding-agents.md", "option") == set(OWN_OPTIONS)
+    assert first_cells("guides/models.md", "option") == options_of("openai")
+    assert first_cells("start/coding-agents.md", "option") == set(OWN_OPTIONS)
     for provider in ("command", "codemod"):
         [row] = re.findall(
-            rf"^\| `{provider}` \| .+ \| (.+) \|$", (DOCS / "agents.md").read_text(), re.MULTILINE
+            rf"^\| `{provider}` \| .+ \| (.+) \|$", (DOCS / "guides/extending.md").read_text(), re.MULTILINE
         )
         assert set(re.findall(r"`(\w+)`", row)) == options_of(provider)
 
 
 def test_the_settings_are_all_there_with_their_defaults() -> None:
     rows = re.findall(
-        r"^\| (`[A-Z].+?) \| .+? \| (?:`(.*)` )?.*\|$", (DOCS / "settings.md").read_text(), re.MULTILINE
+        r"^\| (`[A-Z].+?) \| .+? \| (?:`(.*)` )?.*\|$",
+        (DOCS / "reference/settings.md").read_text(),
+        re.MULTILINE,
     )
     shown = {name: default for names, default in rows for name in re.findall(r"`(\w+)`", names)}
     for name, field in Settings.model_fields.items():
@@ -214,13 +239,13 @@ def rows(of: inspect.Type, above: str = "") -> Iterator[tuple[str, str]]:
 
 
 def test_the_table_of_a_job_has_all_fields_with_their_defaults() -> None:
-    page = (DOCS / "job-file.md").read_text().partition("## All fields")[2]
+    page = (DOCS / "reference/job-file.md").read_text().partition("## All fields")[2]
     table = re.findall(r"^\| `(\S+)` \| .+ \| (?:`(.+)` )?\|$", page, re.MULTILINE)
     assert table == list(rows(inspect.type_info(JobSpec)))
 
 
 def test_submissions_are_as_described() -> None:
-    page = (DOCS / "submitting.md").read_text()
+    page = (DOCS / "guides/submitting.md").read_text()
     assert f"up to {MAX_KEY_BYTES:,} bytes" in page and f"up to {MAX_BYTES:,}." in page
     read_job((DOCS / "examples" / "submit" / "job.json").read_bytes(), load_roles())
 
@@ -240,5 +265,5 @@ def test_the_list_of_folders_is_complete() -> None:
 
 
 def test_the_glossary_is_in_order() -> None:
-    terms = re.findall(r"^\*\*(.+)\*\*: ", (DOCS / "glossary.md").read_text(), re.MULTILINE)
+    terms = re.findall(r"^\*\*(.+)\*\*: ", (DOCS / "reference/glossary.md").read_text(), re.MULTILINE)
     assert terms == sorted(set(terms)) and len(terms) > 30

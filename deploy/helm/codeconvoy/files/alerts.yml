@@ -1,4 +1,4 @@
-# Each alert has a runbook in docs/operating.md. Its fault is in both tests called test_monitoring.py.
+# Each alert has a runbook in docs/guides/runbook.md. Its fault is in both tests called test_monitoring.py.
 groups:
   - name: codeconvoy
     rules:
@@ -10,7 +10,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Proposals wait, and none has landed for 15 minutes
-          runbook: docs/operating.md#nothing-lands
+          runbook: docs/guides/runbook.md#nothing-lands
 
       - alert: ConvoyGateStalled
         expr: max(convoy_gate_wait_seconds) > 3600
@@ -18,7 +18,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: A job's proposals are queued, and its gate has answered none for an hour
-          runbook: docs/operating.md#a-gate-has-stalled
+          runbook: docs/guides/runbook.md#a-gate-has-stalled
 
       - alert: ConvoyPartitionStopped
         expr: sum by (engine) (convoy_stopped_partitions) > 0
@@ -26,7 +26,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.engine }} can't read a record, and has stopped {{ $value }} partitions there"
-          runbook: docs/operating.md#a-partition-has-stopped
+          runbook: docs/guides/runbook.md#a-partition-has-stopped
 
       - alert: ConvoyComponentMissing
         expr: >
@@ -38,7 +38,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No {{ $labels.component }} is working"
-          runbook: docs/operating.md#a-component-is-missing
+          runbook: docs/guides/runbook.md#a-component-is-missing
 
       - alert: ConvoyRoleWithoutWorkers
         expr: >
@@ -48,7 +48,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} tasks wait for {{ $labels.role }}, which has no worker"
-          runbook: docs/operating.md#a-role-has-no-workers
+          runbook: docs/guides/runbook.md#a-role-has-no-workers
 
       - alert: ConvoyProjectionBehind
         expr: >
@@ -58,7 +58,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.engine }} needs more than 30 seconds to catch up with its log"
-          runbook: docs/operating.md#the-projection-is-behind
+          runbook: docs/guides/runbook.md#the-projection-is-behind
 
       - alert: ConvoyBreakerOpen
         expr: min by (provider) (convoy_breaker_state{state="closed"}) == 0
@@ -66,18 +66,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.provider }} fails, so it is not called"
-          runbook: docs/operating.md#a-circuit-breaker-is-open
+          runbook: docs/guides/runbook.md#a-circuit-breaker-is-open
 
       - alert: ConvoyDeadLetters
         expr: sum by (engine) (increase(convoy_dead_letters_total[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.engine }} could not handle a record"
-          runbook: docs/operating.md#there-are-dead-letters
+          runbook: docs/guides/runbook.md#there-are-dead-letters
 
       - alert: ConvoyBudgetNearlyUsedUp
         expr: sum(convoy_jobs_nearly_out_of_budget) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} jobs have used 90% of their budget"
-          runbook: docs/operating.md#a-budget-is-nearly-used-up
+          runbook: docs/guides/runbook.md#a-budget-is-nearly-used-up

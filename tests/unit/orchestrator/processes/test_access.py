@@ -22,7 +22,7 @@ from tests.support.ports import CLOSED
 
 TOPICS, ROLES = Topics("fleet"), load_roles()
 ACCESS = access_by_process(TOPICS, ROLES)
-DESIGN = ROOT / "docs" / "design.md"
+DESIGN = ROOT / "docs" / "design" / "architecture.md"
 
 
 def test_the_groups_and_topics_are_those_of_the_components(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The picture in `docs/job-life-cycle.md` shows the table of a task's life as it is.
+"""The picture in `docs/design/architecture.md` shows the table of a task's life as it is.
 
 `python -m tests.unit.test_job_life_cycle` draws it anew.
 """
@@ -8,7 +8,7 @@ import re
 from codeconvoy.schemas.job.state import TRANSITIONS, Happening, TaskStatus
 from tests.support.pages import ROOT
 
-PAGE = ROOT / "docs" / "job-life-cycle.md"
+PAGE = ROOT / "docs" / "design" / "architecture.md"
 _PICTURE = re.compile(r"```mermaid\n.*?```", re.DOTALL)
 OPEN = [status for status in TaskStatus if status.is_open]
 

@@ -145,7 +145,7 @@ def test_further_providers_in_their_order(file: Callable[[str], Path]) -> None:
 
 
 def test_the_documented_example_is_one(file: Callable[[str], Path]) -> None:
-    text = (ROOT / "docs" / "models.md").read_text()
+    text = (ROOT / "docs" / "guides" / "models.md").read_text()
     [example] = [
         block for block in re.findall(r"```toml\n(.*?)```", text, re.DOTALL) if "defaults.next" in block
     ]

@@ -9,7 +9,7 @@ from codeconvoy.workers.sandbox import apparmor, sandbox
 
 
 @pytest.mark.sandbox
-@pytest.mark.parametrize(("value", "remedy"), [("1\n", "sudo sysctl"), ("0\n", "docs/security.md")])
+@pytest.mark.parametrize(("value", "remedy"), [("1\n", "sudo sysctl"), ("0\n", "docs/design/security.md")])
 def test_the_sysctl_is_named_if_it_is_set(tmp_path, monkeypatch, value, remedy):
     monkeypatch.setattr(apparmor, "RESTRICTION", tmp_path / "restriction")
     apparmor.RESTRICTION.write_text(value)

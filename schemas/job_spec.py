@@ -1,6 +1,6 @@
 """The job that a user asks for, in a job file or a record on the `jobs` log.
 
-The field names are those of the YAML file. Values are checked by `orchestrator.jobs.job_file` when a
+The field names are those of the YAML file. Values are checked by `orchestrator.job_file` when a
 job is submitted and again when it is planned, since a record may come from any language.
 """
 

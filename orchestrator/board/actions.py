@@ -7,19 +7,23 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.requests import send_command
+from codeconvoy.orchestrator.actions.rescue import rescue
+from codeconvoy.orchestrator.actions.resolve import choose, resolve_as, take
+from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.submit import preview, submit
+from codeconvoy.orchestrator.actions.tell import message_command, plan_follow_up
+from codeconvoy.orchestrator.actions.vote import cast_vote
 from codeconvoy.orchestrator.board.forms import Form
 from codeconvoy.orchestrator.board.pages.conflict import edited_content, find_conflict, version_of
 from codeconvoy.orchestrator.board.pages.new_job import job_of_form
 from codeconvoy.orchestrator.board.urls import change_url, conflict_url, job_url, task_url
 from codeconvoy.orchestrator.board.visit import Visit
+from codeconvoy.orchestrator.fleet.client import SOURCE, user_name
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.jobs.arbitration import cast_vote, decision_of
-from codeconvoy.orchestrator.jobs.by_hand import choose, resolve_as, take
-from codeconvoy.orchestrator.jobs.commands import send_command
-from codeconvoy.orchestrator.jobs.drafts import rescue
-from codeconvoy.orchestrator.jobs.retry import latest_retry, plan_retry
-from codeconvoy.orchestrator.jobs.submit import SOURCE, cancel, preview, submit, user_name
-from codeconvoy.orchestrator.jobs.talking import latest_task, message_command, plan_follow_up
+from codeconvoy.orchestrator.views.decisions import decision_of
+from codeconvoy.orchestrator.views.lookup import latest_retry, latest_task
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput

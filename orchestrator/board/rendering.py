@@ -11,8 +11,8 @@ from codeconvoy.orchestrator.board import text, urls
 from codeconvoy.orchestrator.board.visit import PageView
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds, weakening_tasks
-from codeconvoy.orchestrator.jobs.spending import budget_line, cost_of
+from codeconvoy.orchestrator.views.cost import budget_line, cost_of
+from codeconvoy.orchestrator.views.results import elapsed_seconds, weakening_tasks
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.workers.redact import Redact

@@ -4,7 +4,7 @@ import re
 from datetime import UTC, datetime
 
 from codeconvoy.orchestrator.fleet.wording import counted, duration
-from codeconvoy.orchestrator.jobs.job_results import goal_of, subject_of
+from codeconvoy.orchestrator.views.results import goal_of, subject_of
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.tasks import AddTestsWork, CheckWork, EditWork, ReviewWork, TrialWork

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.history.timeline import Timeline
+from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
 

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.cli.own_fleet import running_fleet
 from codeconvoy.orchestrator.fleet.connection import find_redactor, roles_of
 from codeconvoy.orchestrator.fleet.logs import kafka_client, log_to_stderr
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.jobs.job_file import roles_asked
+from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.local.data_directory import create_data
 from codeconvoy.orchestrator.local.leases import has_fleet, is_on_demand, lease
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS

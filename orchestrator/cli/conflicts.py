@@ -9,6 +9,7 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 
+from codeconvoy.orchestrator.actions.resolve import Choice, choose, resolve_as, take
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
@@ -21,23 +22,19 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.cli.inspect import SHORT, first_line, when
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.jobs.by_hand import (
-    Choice,
-    OpenConflict,
+from codeconvoy.orchestrator.views.conflict_sides import (
     Opened,
-    choose,
-    open_conflicts,
+    Side,
+    deleted_by,
     open_up,
-    pick,
     purpose_of,
-    resolve_as,
-    take,
+    side_diffs,
 )
-from codeconvoy.orchestrator.jobs.conflict_sides import Side, deleted_by, side_diffs
-from codeconvoy.orchestrator.jobs.submit import user_name
+from codeconvoy.orchestrator.views.conflicts import OpenConflict, open_conflicts, pick
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.vote import cast_vote
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
@@ -14,11 +15,11 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.cli.tasks import TaskArgument
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.history.conversations import find_task
-from codeconvoy.orchestrator.jobs.arbitration import OpenDecision, cast_vote, decision_of
-from codeconvoy.orchestrator.jobs.job_results import short_goal
-from codeconvoy.orchestrator.jobs.submit import user_name
+from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
+from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.orchestrator.views.results import short_goal
 
 Comment = Annotated[
     str, typer.Argument(help="Your reason, which is stored with the vote.", show_default=False)

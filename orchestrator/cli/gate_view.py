@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, duration, plain
-from codeconvoy.orchestrator.jobs.job_results import label_of, left_in_queue
+from codeconvoy.orchestrator.views.results import label_of, left_in_queue
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState, RunningCheck

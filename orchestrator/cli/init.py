@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.cli.starting_point import (
 )
 from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.jobs.job_file import check_reporting, problems, spec_of_goals
+from codeconvoy.orchestrator.job_file.loading import check_reporting, problems, spec_of_goals
 from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults, read_defaults, render_defaults
 from codeconvoy.orchestrator.project.kinds import detect_kinds
 from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree

@@ -8,11 +8,12 @@ from contextlib import contextmanager, suppress
 import typer
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.cli.common import stderr
 from codeconvoy.orchestrator.cli.outages import read_patiently
 from codeconvoy.orchestrator.cli.own_fleet import Interrupted
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.submit import cancel, user_name
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 

@@ -19,8 +19,10 @@ from codeconvoy.orchestrator.cli.review_view import (
     review_progress,
     review_summary,
 )
-from codeconvoy.orchestrator.jobs.arbitration import open_decisions
-from codeconvoy.orchestrator.jobs.job_results import (
+from codeconvoy.orchestrator.views.cost import budget_line as budget_line
+from codeconvoy.orchestrator.views.decisions import open_decisions
+from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.orchestrator.views.results import (
     answer_of,
     awaited_by,
     describe_link,
@@ -40,9 +42,7 @@ from codeconvoy.orchestrator.jobs.job_results import (
     warnings_of,
     weakening_tasks,
 )
-from codeconvoy.orchestrator.jobs.job_results import elapsed_seconds as elapsed_seconds
-from codeconvoy.orchestrator.jobs.left_work import job_commands
-from codeconvoy.orchestrator.jobs.spending import budget_line as budget_line
+from codeconvoy.orchestrator.views.results import elapsed_seconds as elapsed_seconds
 from codeconvoy.schemas.budget import NANO, dollars, has_cap
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import describe_findings

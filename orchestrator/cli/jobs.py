@@ -13,6 +13,8 @@ from msgspec.structs import replace
 from rich.console import Console
 from rich.live import Live
 
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.submit import Preview, preview, submit, workspace_of
 from codeconvoy.orchestrator.cli import job_view
 from codeconvoy.orchestrator.cli.board import board_of_run
 from codeconvoy.orchestrator.cli.common import (
@@ -63,19 +65,19 @@ from codeconvoy.orchestrator.cli.starting_point import (
     UncommittedOption,
 )
 from codeconvoy.orchestrator.cli.worker_view import explain_standstill, server_lines
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.connection import check_partitions, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.jobs.accept_checks import accept_warnings
-from codeconvoy.orchestrator.jobs.gate_status import gate_json, read_gate
-from codeconvoy.orchestrator.jobs.job_file import roles_asked
-from codeconvoy.orchestrator.jobs.job_results import agents_at_work, goal_of, label_of, short_goal
-from codeconvoy.orchestrator.jobs.left_work import draft_commands
-from codeconvoy.orchestrator.jobs.submit import Preview, cancel, preview, submit, user_name, workspace_of
+from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
+from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.local.leases import has_fleet, has_standing_fleet
 from codeconvoy.orchestrator.local.outages import is_disturbed
 from codeconvoy.orchestrator.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.project.terminal import is_interactive
+from codeconvoy.orchestrator.views.gate import gate_json, read_gate
+from codeconvoy.orchestrator.views.left_work import draft_commands
+from codeconvoy.orchestrator.views.results import agents_at_work, goal_of, label_of, short_goal
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState

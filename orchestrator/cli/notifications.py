@@ -19,9 +19,9 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.cli.common import SHORT_ID, print_note
 from codeconvoy.orchestrator.cli.job_view import as_json
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.jobs.arbitration import open_decisions
-from codeconvoy.orchestrator.jobs.job_results import open_questions, subject_of
-from codeconvoy.orchestrator.jobs.left_work import job_commands
+from codeconvoy.orchestrator.views.decisions import open_decisions
+from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.orchestrator.views.results import open_questions, subject_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.backoff import sleep_unless

@@ -19,11 +19,11 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
+from codeconvoy.orchestrator.fleet.client import SOURCE
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.history.conversations import find_task
-from codeconvoy.orchestrator.jobs.job_results import subject_of
-from codeconvoy.orchestrator.jobs.submit import SOURCE
+from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.orchestrator.views.results import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.tasks import CheckWork, EditWork, RunWork, Task

@@ -9,7 +9,7 @@ from enum import StrEnum
 from codeconvoy.orchestrator.cli.common import print_note, with_fleet
 from codeconvoy.orchestrator.fleet.connection import credentials_of, find_connection, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.jobs.job_file import roles_asked
+from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.local.leases import has_history, has_standing_fleet, lease
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState

@@ -30,7 +30,7 @@ from codeconvoy.orchestrator.cli.starting_point import (
     UncommittedOption,
 )
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.jobs.plans import job_file_text, planned_job
+from codeconvoy.orchestrator.job_file.plans import job_file_text, planned_job
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 

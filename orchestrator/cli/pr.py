@@ -12,6 +12,7 @@ from typing import Annotated, Any, TypeVar
 import typer
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish
 from codeconvoy.orchestrator.cli.common import (
     SHORT_ID,
     Output,
@@ -28,13 +29,12 @@ from codeconvoy.orchestrator.cli.common import (
 )
 from codeconvoy.orchestrator.cli.jobs import resume, run_spec
 from codeconvoy.orchestrator.cli.pr_options import AllowCiOption, TrustOption
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.jobs.job_file import roles_asked
-from codeconvoy.orchestrator.jobs.submit import user_name
-from codeconvoy.orchestrator.jobs.undo import NOT_PUBLISHED, publish
+from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.pull_requests.feedback import Feedback, read_feedback
 from codeconvoy.orchestrator.pull_requests.fixes import PullRequestWork, find_workspace, plan_fix, read_work
 from codeconvoy.schemas.budget import dollars

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.jobs.pull_request_checks import MAX_ISSUE_NUMBER
+from codeconvoy.orchestrator.job_file.pull_request_checks import MAX_ISSUE_NUMBER
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.remotes import find_remotes

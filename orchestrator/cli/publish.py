@@ -2,6 +2,7 @@
 
 import typer
 
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
@@ -22,7 +23,6 @@ from codeconvoy.orchestrator.cli.pr_options import (
     PullRequestOptions,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.undo import NOT_PUBLISHED, publish
 from codeconvoy.schemas.errors import BadInput
 
 

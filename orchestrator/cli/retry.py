@@ -5,10 +5,11 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.cli.common import Output, OutputOption, Panel, stderr, stored_fleet, with_fleet
 from codeconvoy.orchestrator.cli.jobs import find_job, follow, given_job, resume, run_spec, watch
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.retry import latest_retry, plan_retry
+from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus

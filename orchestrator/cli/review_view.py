@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.jobs.arbitration import OpenDecision, open_decisions
-from codeconvoy.orchestrator.jobs.job_results import short_goal
+from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
+from codeconvoy.orchestrator.views.results import short_goal
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Reviewed, Tested
 

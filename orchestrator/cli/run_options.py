@@ -11,7 +11,7 @@ import msgspec
 from codeconvoy.orchestrator.cli.common import print_note
 from codeconvoy.orchestrator.cli.pr_options import PullRequestOptions, for_ref
 from codeconvoy.orchestrator.cli.starting_point import project_defaults, starting_point
-from codeconvoy.orchestrator.jobs.job_file import load
+from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.project.goals import choose_ref, job_of_goals
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, JobSpec

@@ -28,9 +28,9 @@ from codeconvoy.orchestrator.cli.notifications import notifications_of
 from codeconvoy.orchestrator.cli.own_fleet import Interrupted, jobs_of_roles, open_job_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.jobs.job_results import goal_of, short_goal
 from codeconvoy.orchestrator.local.data_directory import LOGS, fleet_process, is_up
 from codeconvoy.orchestrator.local.leases import STOP_SECONDS, has_fleet, has_history, is_on_demand, join
+from codeconvoy.orchestrator.views.results import goal_of, short_goal
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus

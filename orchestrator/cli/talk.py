@@ -5,6 +5,8 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.requests import send_command
+from codeconvoy.orchestrator.actions.tell import message_command, plan_follow_up
 from codeconvoy.orchestrator.cli.common import (
     SHORT_ID,
     Output,
@@ -18,12 +20,11 @@ from codeconvoy.orchestrator.cli.common import (
 )
 from codeconvoy.orchestrator.cli.jobs import resume, run_spec
 from codeconvoy.orchestrator.cli.tasks import TaskArgument
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.history.conversations import task_in
-from codeconvoy.orchestrator.jobs.commands import check_text, send_command
-from codeconvoy.orchestrator.jobs.submit import user_name
-from codeconvoy.orchestrator.jobs.talking import latest_task, message_command, plan_follow_up
+from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.local.leases import has_fleet
+from codeconvoy.orchestrator.views.lookup import latest_task, task_in
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.task_commands import takes_messages
 

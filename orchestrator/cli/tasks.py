@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
+from codeconvoy.orchestrator.actions.rescue import Rescued, rescue
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
@@ -28,11 +29,14 @@ from codeconvoy.orchestrator.cli.job_view import question_lines, unique_length
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, follow_transcript, turns_of
-from codeconvoy.orchestrator.jobs.arbitration import votes_on
-from codeconvoy.orchestrator.jobs.drafts import Patch, Rescued, patch_of, rescue, reviewed_patch
-from codeconvoy.orchestrator.jobs.gate_status import queue_places, read_gate
-from codeconvoy.orchestrator.jobs.job_results import (
+from codeconvoy.orchestrator.history.conversations import ModelCall, follow_transcript, turns_of
+from codeconvoy.orchestrator.local.leases import has_fleet
+from codeconvoy.orchestrator.views.cost import cost_of
+from codeconvoy.orchestrator.views.decisions import votes_on
+from codeconvoy.orchestrator.views.drafts import Patch, patch_of, reviewed_patch
+from codeconvoy.orchestrator.views.gate import queue_places, read_gate
+from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.orchestrator.views.results import (
     agents_at_work,
     answer_of,
     awaited_by,
@@ -40,8 +44,6 @@ from codeconvoy.orchestrator.jobs.job_results import (
     needs_of,
     trouble_of,
 )
-from codeconvoy.orchestrator.jobs.spending import cost_of
-from codeconvoy.orchestrator.local.leases import has_fleet
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.findings import describe_findings

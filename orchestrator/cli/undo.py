@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
@@ -15,7 +16,6 @@ from codeconvoy.orchestrator.cli.common import (
 )
 from codeconvoy.orchestrator.cli.jobs import find_job, given_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.undo import Undone, undo
 
 
 def undo_job(

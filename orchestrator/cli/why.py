@@ -30,8 +30,8 @@ from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.history.branches import change_on_branch
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.history.history import Causes, causes_of, change_at, locate
-from codeconvoy.orchestrator.jobs.job_results import describe_overlap, goal_of
-from codeconvoy.orchestrator.jobs.spending import cost_of
+from codeconvoy.orchestrator.views.cost import cost_of
+from codeconvoy.orchestrator.views.results import describe_overlap, goal_of
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event

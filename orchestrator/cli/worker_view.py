@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.cli.job_view import Look, standstill
 from codeconvoy.orchestrator.cli.outages import read_patiently
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import presence_of, running_workers
-from codeconvoy.orchestrator.jobs.job_file import roles_asked
+from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.job_spec import JobSpec
 
 

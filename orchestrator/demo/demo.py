@@ -23,6 +23,7 @@ import typer
 from rich.console import Console
 from rich.live import Live
 
+from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.audit.audit import audit
 from codeconvoy.orchestrator.audit.report import Report
 from codeconvoy.orchestrator.cli import INTERRUPTED, job_view, report, report_bug, set_up_output
@@ -36,9 +37,7 @@ from codeconvoy.orchestrator.demo.repository import download, make_repository, u
 from codeconvoy.orchestrator.fleet.connection import Connection, connect, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.jobs.job_file import load
-from codeconvoy.orchestrator.jobs.job_results import files_changed, tests_of
-from codeconvoy.orchestrator.jobs.submit import Preview, preview, submit
+from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.local.local_fleet import (
     bring_up,
     child_environment,
@@ -49,6 +48,7 @@ from codeconvoy.orchestrator.local.local_fleet import (
 )
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
+from codeconvoy.orchestrator.views.results import files_changed, tests_of
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.submit import write
 from codeconvoy.schemas.dead_letters import RETRIED_TO, DeadLetter
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.encoding.codec import Record as AnyRecord

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
-from codeconvoy.orchestrator.jobs.submissions import SUBMISSIONS
 from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.processes.access import access_by_process
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
+from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.errors import BadInput, PartitionLost
 from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.bus.protocol import TopicPartition

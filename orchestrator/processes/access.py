@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
-from codeconvoy.orchestrator.jobs.submissions import SUBMISSIONS
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
+from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import MERGE_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role, RoleKind

@@ -21,11 +21,11 @@ from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.orchestrator.fleet.task_handlers import agent_handler, service_handler
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.jobs.job_metrics import JobMetrics
-from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
-from codeconvoy.orchestrator.jobs.orchestrator import Orchestrator
-from codeconvoy.orchestrator.jobs.submissions import Submissions
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
+from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
+from codeconvoy.orchestrator.service.orchestrator import Orchestrator
+from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role

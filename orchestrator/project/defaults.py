@@ -12,7 +12,7 @@ from typing import Annotated
 
 import msgspec
 
-from codeconvoy.orchestrator.jobs.job_yaml import as_spec, did_you_mean
+from codeconvoy.orchestrator.job_file.job_yaml import as_spec, did_you_mean
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_spec import MAX_PARALLEL

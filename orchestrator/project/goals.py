@@ -7,8 +7,8 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.orchestrator.jobs.job_file import spec_of_goals
-from codeconvoy.orchestrator.jobs.plans import to_be_planned
+from codeconvoy.orchestrator.job_file.loading import spec_of_goals
+from codeconvoy.orchestrator.job_file.plans import to_be_planned
 from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults
 from codeconvoy.orchestrator.project.working_tree import WorkingTree, find_root, start_folder
 from codeconvoy.schemas.errors import BadInput

@@ -8,12 +8,13 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.tell import plan_follow_up
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.jobs.job_results import answer_of
-from codeconvoy.orchestrator.jobs.talking import latest_tasks, plan_follow_up
 from codeconvoy.orchestrator.pull_requests.authors import Authors
 from codeconvoy.orchestrator.pull_requests.feedback import Feedback, reply_marker
+from codeconvoy.orchestrator.views.lookup import latest_tasks
+from codeconvoy.orchestrator.views.results import answer_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job_facts import JobStatus

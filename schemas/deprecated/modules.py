@@ -10,11 +10,19 @@ from types import CodeType, ModuleType
 
 _PACKAGE = "codeconvoy."
 _ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
+_SUBMIT = ("orchestrator.actions.submit", "orchestrator.actions.cancel", "orchestrator.fleet.client")
 MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.connection": ("orchestrator.fleet.connection",),
-    "orchestrator.job_file": ("orchestrator.jobs.job_file",),
+    "orchestrator.jobs": (
+        "orchestrator.actions",
+        "orchestrator.job_file",
+        "orchestrator.service",
+        "orchestrator.views",
+    ),
+    "orchestrator.jobs.job_file": ("orchestrator.job_file.loading",),
+    "orchestrator.jobs.submit": _SUBMIT,
     "orchestrator.settings": ("orchestrator.fleet.settings",),
-    "orchestrator.submit": ("orchestrator.jobs.submit",),
+    "orchestrator.submit": _SUBMIT,
     "schemas.codec": ("schemas.encoding.codec",),
     "schemas.delay_causes": ("schemas.job.delay_causes",),
     "schemas.job_deadlines": ("schemas.job.deadlines",),

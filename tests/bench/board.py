@@ -9,8 +9,8 @@ from urllib.parse import urljoin
 
 from playwright.sync_api import Page, expect
 
+from codeconvoy.orchestrator.actions.cancel import say
 from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
-from codeconvoy.orchestrator.jobs.submit import say
 from codeconvoy.schemas.job_facts import JobStatus, TaskDelayed
 from codeconvoy.schemas.tasks import EditWork
 from tests.bench.figures import Figure, Wrong

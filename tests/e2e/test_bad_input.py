@@ -13,8 +13,8 @@ import msgspec
 import pytest
 from confluent_kafka import Producer
 
+from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.fleet import fleet as parts
-from codeconvoy.orchestrator.jobs.submit import submit
 from codeconvoy.orchestrator.operations import dead_letters
 from codeconvoy.schemas.dead_letters import DeadLetter
 from codeconvoy.schemas.encoding.codec import Codec

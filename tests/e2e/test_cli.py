@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.by_hand import waits
+from codeconvoy.orchestrator.views.conflicts import waits
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Proposed
 from tests.support.fleets import EDITORS, Done, Fleet, until

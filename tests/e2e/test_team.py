@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.job_results import open_questions
+from codeconvoy.orchestrator.views.results import open_questions
 from codeconvoy.schemas.results import Reviewed
 from tests.support.agent_jobs import FILES, KEY, Place
 from tests.support.agent_model import perform, prompts_in, results

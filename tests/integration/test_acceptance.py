@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.arbitration import OpenDecision, open_decisions
+from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from tests.support.agent_jobs import FILES, KEY, Place
 from tests.support.fleets import CORE, Fleet, unique_prefix
 from tests.support.git_repos import git

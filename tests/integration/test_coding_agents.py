@@ -12,10 +12,10 @@ from typing import Any
 import psutil
 import pytest
 
+from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet import fleet as connected
-from codeconvoy.orchestrator.jobs.commands import send_command
-from codeconvoy.orchestrator.jobs.drafts import draft_of
-from codeconvoy.orchestrator.jobs.job_file import load
+from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.views.drafts import draft_of
 from codeconvoy.schemas.commands import AnswerCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus

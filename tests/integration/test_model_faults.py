@@ -16,9 +16,9 @@ from signal import SIGKILL
 import pytest
 from redis import Redis
 
+from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.jobs.submit import submit
 from codeconvoy.schemas.events import ConflictResolved, Event, FileChanged
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.submit import write
+from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.orchestrator.local.daemons import free_ports
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobStatus

@@ -11,9 +11,11 @@ import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
 
+from codeconvoy.orchestrator.actions.cancel import say
+from codeconvoy.orchestrator.actions.submit import submit
+from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.jobs.submit import say, submit, write
 from codeconvoy.orchestrator.operations.dead_letters import letters, retry, skip
 from codeconvoy.orchestrator.operations.forget import (
     check_alone,
@@ -388,7 +390,7 @@ def test_a_dead_letter_is_put_back_once_where_it_came_from(run: Run) -> None:
 def test_a_submission_without_an_answer_names_the_orchestrator(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("codeconvoy.orchestrator.jobs.submit.ANSWER_SECONDS", 0.1)
+    monkeypatch.setattr("codeconvoy.orchestrator.actions.submit.ANSWER_SECONDS", 0.1)
 
     async def test(fleet: Fleet) -> None:
         with pytest.raises(Unavailable, match=r"no answer .* `convoy orchestrator` runs"):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.submit import write
+from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.schemas import ids
 from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.forge.connect import open_forge, require_host

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.job_results import open_conflicts
+from codeconvoy.orchestrator.views.results import open_conflicts
 from codeconvoy.schemas.events import ConflictResolved, Event, Strategy
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.git_repos import git, repository, tree_of

@@ -15,9 +15,9 @@ from prometheus_client import CollectorRegistry
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
-from codeconvoy.orchestrator.jobs.orchestrator import Orchestrator
-from codeconvoy.orchestrator.jobs.submissions import SUBMISSIONS, Submissions
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
+from codeconvoy.orchestrator.service.orchestrator import Orchestrator
+from codeconvoy.orchestrator.service.submissions import SUBMISSIONS, Submissions
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobFinished

@@ -22,7 +22,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.job_file import check
+from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.schemas.roles import Role, RoleKind
 from tests.simulation.faults import STRIKES
 from tests.simulation.plans import EDITORS, plan_of

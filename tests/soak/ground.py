@@ -16,8 +16,8 @@ from confluent_kafka.admin import AdminClient
 from redis import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import state_name
-from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.kafka.client import admin_settings, producer_settings, reader_settings
 from codeconvoy.workers.detector.answers import DETECTOR

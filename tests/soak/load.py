@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
+from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.submit import write_submission
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState

@@ -18,7 +18,7 @@ from types import MappingProxyType
 
 import psutil
 
-from codeconvoy.orchestrator.jobs.submit import write_submission
+from codeconvoy.orchestrator.actions.submit import write_submission
 from codeconvoy.orchestrator.local.jars import kafka_jars
 from codeconvoy.orchestrator.local.programs import embedded_redis_binary
 from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis

@@ -38,7 +38,7 @@ from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.jobs.orchestrator import NAME as ORCHESTRATOR
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.schemas.events import ConflictResolved, Event, FileChanged
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact

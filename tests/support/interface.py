@@ -18,8 +18,8 @@ from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator import cli, merge_command
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
-from codeconvoy.orchestrator.jobs.job_metrics import JobMetrics
 from codeconvoy.orchestrator.processes.status_server import StatusServer
+from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import Topics

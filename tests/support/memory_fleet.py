@@ -15,8 +15,8 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.task_handlers import service_handler
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.jobs.orchestrator import Orchestrator
-from codeconvoy.orchestrator.jobs.submissions import Submissions
+from codeconvoy.orchestrator.service.orchestrator import Orchestrator
+from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, JobState

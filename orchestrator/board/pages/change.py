@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 from codeconvoy.orchestrator.board.diffs import FileDiff, ShownDiff, fold_diffs, split_diff
 from codeconvoy.orchestrator.board.visit import NotFound, PageView, Visit
+from codeconvoy.orchestrator.fleet.client import SOURCE
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.history.changes import diff_of_change
-from codeconvoy.orchestrator.jobs.submit import SOURCE
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.projection.protocol import Change

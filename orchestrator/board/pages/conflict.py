@@ -10,18 +10,18 @@ from codeconvoy.orchestrator.board.forms import Form
 from codeconvoy.orchestrator.board.pages.change import shown_diffs
 from codeconvoy.orchestrator.board.text import displayed
 from codeconvoy.orchestrator.board.visit import NotFound, PageView, Visit
+from codeconvoy.orchestrator.fleet.client import SOURCE
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
-from codeconvoy.orchestrator.jobs.by_hand import (
+from codeconvoy.orchestrator.views.conflict_sides import (
     Opened,
-    conflict_of,
-    conflicts_without_job,
+    Side,
+    deleted_by,
     open_up,
     purpose_of,
-    waits,
+    side_diffs,
 )
-from codeconvoy.orchestrator.jobs.conflict_sides import Side, deleted_by, side_diffs
-from codeconvoy.orchestrator.jobs.submit import SOURCE
+from codeconvoy.orchestrator.views.conflicts import conflict_of, conflicts_without_job, waits
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.redact import Redact

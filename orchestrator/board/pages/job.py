@@ -4,12 +4,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.board.pages.lanes import LaneSources, TaskLane, read_lane, read_sources
-from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, continuations, needs_of_job
+from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, needs_of_job
 from codeconvoy.orchestrator.board.text import job_title
 from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.history.timeline import MarkKind
-from codeconvoy.orchestrator.jobs.drafts import rescue_id
-from codeconvoy.orchestrator.jobs.gate_status import read_gate
+from codeconvoy.orchestrator.views.drafts import rescue_id
+from codeconvoy.orchestrator.views.gate import read_gate
+from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.timeline import MarkKind
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStatus

@@ -7,7 +7,9 @@ from functools import partial
 from codeconvoy.orchestrator.board.text import first_line
 from codeconvoy.orchestrator.board.visit import Visit
 from codeconvoy.orchestrator.fleet.presence import running_workers
-from codeconvoy.orchestrator.history.timeline import (
+from codeconvoy.orchestrator.views.gate import queue_places
+from codeconvoy.orchestrator.views.results import agents_at_work, answer_of, trouble_of
+from codeconvoy.orchestrator.views.timeline import (
     NO_WORKER_YET,
     Phase,
     PhaseSpan,
@@ -16,8 +18,6 @@ from codeconvoy.orchestrator.history.timeline import (
     Timeline,
     phase_of,
 )
-from codeconvoy.orchestrator.jobs.gate_status import queue_places
-from codeconvoy.orchestrator.jobs.job_results import agents_at_work, answer_of, trouble_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Checked, Reviewed, Tested

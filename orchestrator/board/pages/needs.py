@@ -4,9 +4,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.board.visit import Visit
-from codeconvoy.orchestrator.jobs.arbitration import OpenDecision, open_decisions
-from codeconvoy.orchestrator.jobs.by_hand import OpenConflict, conflict_of, waits
-from codeconvoy.orchestrator.jobs.drafts import rescue_id
+from codeconvoy.orchestrator.views.conflicts import OpenConflict, conflict_of, waits
+from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
+from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
@@ -32,16 +32,6 @@ class JobNeeds:
 
     def __len__(self) -> int:
         return sum(map(len, (self.questions, self.decisions, self.conflicts, self.failed))) + self.is_stranded
-
-
-def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
-    """Map the id of each job and task that a later job continues to that job."""
-    found: dict[str, JobState] = {}
-    for job in reversed(jobs):
-        if job.spec is not None and job.refusal is None:
-            continued = (task_id for task in job.spec.retry.tasks for task_id in task.continues)
-            found |= dict.fromkeys(filter(None, (job.spec.retry.job, *continued)), job)
-    return found
 
 
 def can_rescue(visit: Visit, state: TaskState) -> bool:

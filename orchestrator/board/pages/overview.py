@@ -2,9 +2,10 @@
 
 from functools import partial
 
-from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, continuations, needs_of_job
+from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, needs_of_job
 from codeconvoy.orchestrator.board.visit import QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.jobs.by_hand import conflicts_without_job
+from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.lookup import continuations
 
 JOBS_PER_PAGE = 50
 RECENT_MS = 24 * 3_600_000

@@ -6,17 +6,18 @@ from functools import partial
 from codeconvoy.orchestrator.board.diffs import FileDiff, file_diff, split_diff
 from codeconvoy.orchestrator.board.pages.change import read_diff, shown_diffs
 from codeconvoy.orchestrator.board.pages.lanes import read_lane, read_sources
-from codeconvoy.orchestrator.board.pages.needs import can_rescue, continuations, is_rescued
+from codeconvoy.orchestrator.board.pages.needs import can_rescue, is_rescued
 from codeconvoy.orchestrator.board.text import task_title, terminal_text
 from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
+from codeconvoy.orchestrator.fleet.client import SOURCE
 from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.history.conversations import turns_of
-from codeconvoy.orchestrator.jobs.arbitration import open_decisions, votes_on
-from codeconvoy.orchestrator.jobs.by_hand import waits
-from codeconvoy.orchestrator.jobs.drafts import patch_of, reviewed_patch
-from codeconvoy.orchestrator.jobs.gate_status import read_gate
-from codeconvoy.orchestrator.jobs.job_results import answer_of
-from codeconvoy.orchestrator.jobs.submit import SOURCE
+from codeconvoy.orchestrator.views.conflicts import waits
+from codeconvoy.orchestrator.views.decisions import open_decisions, votes_on
+from codeconvoy.orchestrator.views.drafts import patch_of, reviewed_patch
+from codeconvoy.orchestrator.views.gate import read_gate
+from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.results import answer_of
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus

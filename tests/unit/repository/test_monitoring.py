@@ -10,8 +10,8 @@ import yaml
 from prometheus_client import CollectorRegistry, generate_latest
 from redis.asyncio import Redis
 
-from codeconvoy.orchestrator.jobs.job_metrics import JobMetrics
 from codeconvoy.orchestrator.processes.status_server import StatusServer
+from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
 from codeconvoy.workers.engine.metrics import Families

@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.board.diffs import MAX_FILE_LINES, MAX_PAGE_LINES, 
 from codeconvoy.orchestrator.board.forms import Form
 from codeconvoy.orchestrator.board.pages.conflict import edited_content
 from codeconvoy.orchestrator.board.text import displayed, redacted_lines
-from codeconvoy.orchestrator.jobs.by_hand import Opened
+from codeconvoy.orchestrator.views.conflict_sides import Opened
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.redact import BY_SHAPE, Redactor

@@ -11,7 +11,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.cli import job_view
 from codeconvoy.orchestrator.cli.job_view import Look
 from codeconvoy.orchestrator.cli.tasks import TaskFilter
-from codeconvoy.orchestrator.jobs.job_results import goal_of, short_goal
+from codeconvoy.orchestrator.views.results import goal_of, short_goal
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState, TaskStatus

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.cli import notifications
 from codeconvoy.orchestrator.cli.notifications import Notifier, notifications_of, run_command
-from codeconvoy.orchestrator.jobs.left_work import job_commands
+from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.schemas.job.state import JobState, Tally, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.cli.own_fleet import Interrupted, resumed_jobs, run
 from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.jobs.job_file import spec_of_goals
+from codeconvoy.orchestrator.job_file.loading import spec_of_goals
 from codeconvoy.orchestrator.local import leases
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState

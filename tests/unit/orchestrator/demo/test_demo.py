@@ -9,7 +9,7 @@ import pytest
 
 from codeconvoy.orchestrator.demo.demo import HERE, lacks
 from codeconvoy.orchestrator.demo.repository import download, make_repository, uncompilable
-from codeconvoy.orchestrator.jobs.job_file import check, load
+from codeconvoy.orchestrator.job_file.loading import check, load
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.written_tests import KeptTests
 from codeconvoy.schemas.roles import RoleKind

@@ -13,8 +13,9 @@ import pytest
 from codeconvoy.orchestrator.cli.tasks import task_json, task_lines, turn_json, turn_lines
 from codeconvoy.orchestrator.cli.why import why_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.history.conversations import ModelCall, find_task, turns_of
-from codeconvoy.orchestrator.jobs.spending import cost_of
+from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.cost import cost_of
+from codeconvoy.orchestrator.views.lookup import find_task
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, reply_key
 from codeconvoy.workers.llm.provider import Message, Origin

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.job_file import problems
-from codeconvoy.orchestrator.jobs.job_yaml import as_spec
+from codeconvoy.orchestrator.job_file.job_yaml import as_spec
+from codeconvoy.orchestrator.job_file.loading import problems
 from codeconvoy.orchestrator.project.defaults import JobDefaults, read_defaults, render_defaults
 from codeconvoy.orchestrator.project.hooks import detect_hooks
 from codeconvoy.orchestrator.project.manifests import ProjectFiles

@@ -10,8 +10,8 @@ from prometheus_client import CollectorRegistry, generate_latest
 
 from codeconvoy.orchestrator import merge_command
 from codeconvoy.orchestrator.audit.report import Check, Report
-from codeconvoy.orchestrator.jobs.job_json import parse_json
-from codeconvoy.orchestrator.jobs.job_yaml import parse
+from codeconvoy.orchestrator.job_file.job_json import parse_json
+from codeconvoy.orchestrator.job_file.job_yaml import parse
 from codeconvoy.schemas.deprecated.modules import MOVED, current_names
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.llm.metrics import ModelMetrics

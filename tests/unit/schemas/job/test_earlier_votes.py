@@ -2,9 +2,9 @@
 
 import pytest
 
+from codeconvoy.orchestrator.actions.retry import _Leftovers
 from codeconvoy.orchestrator.cli.review_view import decision_lines
-from codeconvoy.orchestrator.jobs.arbitration import open_decisions
-from codeconvoy.orchestrator.jobs.retry import _Leftovers
+from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.earlier_votes import MAX_EARLIER_VOTES
 from codeconvoy.schemas.job.follow_up import follow_up

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.retry import _Leftovers
+from codeconvoy.orchestrator.actions.retry import _Leftovers
 from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.need_answers import MAX_ANSWERS_BYTES
 from codeconvoy.schemas.job.state import TaskStatus

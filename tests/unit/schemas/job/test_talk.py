@@ -5,8 +5,8 @@ from itertools import count
 import pytest
 from typing_extensions import override
 
-from codeconvoy.orchestrator.jobs.commands import read_command
-from codeconvoy.orchestrator.jobs.talking import plan_follow_up
+from codeconvoy.orchestrator.actions.tell import plan_follow_up
+from codeconvoy.orchestrator.job_file.task_commands import read_command
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job.step import AnswerSubmission, Command, StartFollowUp

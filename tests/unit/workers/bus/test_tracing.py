@@ -18,10 +18,10 @@ from opentelemetry.semconv._incubating.attributes import (
 from opentelemetry.trace import SpanKind, StatusCode
 from redis.asyncio import Redis
 
+from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.jobs.orchestrator import Orchestrator
-from codeconvoy.orchestrator.jobs.submit import submit
 from codeconvoy.orchestrator.operations.dead_letters import told_by
+from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from codeconvoy.orchestrator.jobs.protect_checks import protect_problems
+from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from tests.support.git_repos import git, repository

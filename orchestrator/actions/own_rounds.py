@@ -1,0 +1,102 @@
+"""Sends tasks that belong to no job, and waits for their rounds. No orchestrator does that for them."""
+
+import logging
+import uuid
+
+from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.gate import gate_task
+from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.job_spec import TASK_SECONDS
+from codeconvoy.schemas.proposals import NOT_QUEUED, Terms
+from codeconvoy.schemas.tasks import Task, Work
+from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+logger = logging.getLogger(__name__)
+
+
+async def send_task(fleet: Fleet, task: Task) -> None:
+    """Put a task on its role's queue."""
+    await write(fleet, [Outgoing(fleet.topics.tasks(task.role), lane_of(task), fleet.codec.encode(task))])
+
+
+async def has_gate(fleet: Fleet, workspace: str) -> bool:
+    """Whether a workspace checks proposals before they land."""
+    view = await fleet.workspaces().view(workspace)
+    return view is not None and view.base.gate is not None
+
+
+async def wait_for_answer(
+    fleet: Fleet, workspace: str, task_id: str, round_: int, seconds: float
+) -> Answer | None:
+    """Wait for the answer to a round, and have the gate check its proposal if that is queued.
+
+    Return None if there is no answer within `seconds`. The time in which the gate works does not count.
+
+    Raises:
+        Unavailable: the proposal is queued, and the gate does not work.
+    """
+    workspaces, asked, is_queued = fleet.workspaces(), NOT_QUEUED, False
+
+    async def look() -> Answer | None:
+        nonlocal asked, is_queued
+        known = await workspaces.round(workspace, task_id)
+        is_queued = known.queued != NOT_QUEUED
+        if known.queued > asked:
+            logger.warning("waiting for the gate of workspace %s to check the change", workspace)
+            asked = known.queued
+            queued = Queued(task_id=task_id, round=known.number, proposal=asked)
+            await send_task(fleet, gate_task(workspace, "", queued))
+        return known.answer if known.number >= round_ else None
+
+    runs = None
+    while (answer := await wait_for(look, seconds)) is None and asked != NOT_QUEUED:
+        view = await workspaces.view(workspace)
+        if view is None or view.base.gate is None:
+            break
+        overdue = fleet.now() - 1000 * (view.base.gate.seconds + seconds)
+        if view.gate.runs == runs and all(run.since < overdue for run in view.gate.running):
+            break
+        runs = view.gate.runs
+    if answer is None and is_queued:
+        remedy = (
+            "Is `convoy worker runner` running? The change stays queued; `convoy publish` publishes it later"
+        )
+        raise Unavailable("gate", f"it has run no check for {seconds:.0f} s", remedy)
+    return answer
+
+
+ANSWER_SECONDS = 120.0
+
+
+async def run_task(
+    fleet: Fleet, workspace: str, work: Work, after: int, seconds: int = 0
+) -> tuple[str, Answer]:
+    """Send a task, and return its id and its answer. `seconds` is the deadline of one that takes long."""
+    task_id = ids.derived("by-hand", workspace, type(work).__name__, uuid.uuid4().hex)
+    task = Task(
+        task_id=task_id,
+        job_id="",
+        workspace=workspace,
+        role=kind_of(work).role,
+        path="",
+        round=1,
+        goal="",
+        after=after,
+        terms=Terms(strategies=(Strategy.THREE_WAY,), is_gated=await has_gate(fleet, workspace)),
+        deadline_seconds=seconds or TASK_SECONDS,
+        work=work,
+    )
+    await send_task(fleet, task)
+    wait = ANSWER_SECONDS + seconds
+    answer = await wait_for_answer(fleet, workspace, task_id, 1, wait)
+    if answer is None:
+        remedy = f"Is `convoy worker {task.role}` running? The task stays on its queue"
+        raise Unavailable(f"{task.role} worker", f"it has not answered within {wait:.0f} s", remedy)
+    return task_id, answer

@@ -1,0 +1,49 @@
+"""Publishes a workspace outside of any job."""
+
+from codeconvoy.orchestrator.actions.own_rounds import run_task
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.results import describe_link
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
+from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
+from codeconvoy.schemas.tasks import CheckWork, PublishWork
+
+NOT_PUBLISHED = "not published"
+
+
+async def publish(
+    fleet: Fleet, workspace: str, change: int, pull_request: PullRequestSpec | None = None
+) -> str:
+    """Have a workspace published, with this change at least. Gives where it is, or why it is not.
+
+    Raises:
+        Unavailable: no git worker has answered in time.
+    """
+    work = PublishWork(pull_request=pull_request)
+    seconds = TASK_SECONDS if pull_request else 0  # a push and a rate limit take their time
+    _, published = await run_task(fleet, workspace, work, change, seconds)
+    if published.kind is AnswerKind.LANDED and await _check_head(fleet, workspace):
+        _, published = await run_task(fleet, workspace, work, change, seconds)
+    if published.kind is not AnswerKind.LANDED:
+        whole = published.refusal  # the answer's own reason may be cut
+        reason = f"{whole.field}: {whole.reason}. {whole.remedy}" if whole else published.reason
+        return f"{NOT_PUBLISHED}: {reason}"
+    view = await fleet.workspaces().view(workspace)
+    if view is not None and view.base.gate is not None and view.published and view.published.change < change:
+        output = last_lines(view.gate.red_output, MAX_QUOTE_CHARS)
+        return f"{NOT_PUBLISHED}: the latest changes have not passed the check\n{output}".strip()
+    link = view.published.pull_request if pull_request and view and view.published else None
+    if link is not None and link.problem:
+        return f"{NOT_PUBLISHED}: {link.problem}"
+    pushed = f"; pull request: {describe_link(link)}" if link else ""
+    return f"published on {view.base.branch}{pushed}" if view else ""
+
+
+async def _check_head(fleet: Fleet, workspace: str) -> bool:
+    """Have the head checked if a gate keeps it from the branch. Return whether that was needed."""
+    view = await fleet.workspaces().view(workspace)
+    if view is None or view.base.gate is None or view.gate.green in (None, view.changes):
+        return False
+    work = CheckWork(command=view.base.check, prepare=view.base.gate.prepare)
+    await run_task(fleet, workspace, work, view.changes, 2 * view.base.gate.seconds)
+    return True

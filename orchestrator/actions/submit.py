@@ -1,0 +1,172 @@
+"""Checks and submits jobs, as a client.
+
+A job is submitted as by any other program: as a record of `submissions`. A bad job file is refused before.
+"""
+
+import asyncio
+import uuid
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+from opentelemetry.trace import SpanKind
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.actions.requests import ANSWER_SECONDS, request
+from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.job_file.loading import check
+from codeconvoy.orchestrator.job_file.plans import resolve_planner
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.plan import field_of, globs_of, named_paths, planned_tasks, unplannable
+from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
+from codeconvoy.schemas.results import Imported
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.git.publish import check_free
+from codeconvoy.workers.git.selection import Selection, Skipped, select
+from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+START_SECONDS = 120.0
+"""The same, if the fleet is just starting."""
+CHOICE_SECONDS = 10.0
+"""How long the workspace of an accepted job may take to reach the projection."""
+LOOK_SECONDS = 2.0
+"""How long a job is looked for that has no answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """What would be planned if the job were submitted now."""
+
+    spec: JobSpec
+    """With its workspace, and the repository as a worker finds it."""
+    commit: str
+    files: tuple[str, ...]
+    absent: tuple[str, ...]
+    """Named paths that the commit does not have: they may be created."""
+    skipped: tuple[Skipped, ...]
+    tasks: tuple[TaskSpec, ...]
+    """Of the first stage; empty where a planner will say."""
+    names_workspace: bool = True
+    """False: the fleet chooses the workspace, and that of `spec` is only the name of the first one."""
+
+    @property
+    def submitted(self) -> JobSpec:
+        """The job as it is submitted."""
+        return self.spec if self.names_workspace else msgspec.structs.replace(self.spec, workspace="")
+
+
+def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
+    """Check a job against its repository, and see what it comes to.
+
+    Raises:
+        BadInput: the job can't be done; names the field.
+        Unavailable: the repository's server does not answer.
+    """
+    spec = complete(resolve_planner(job, roles))
+    check(spec, roles)
+    source = open_source(spec.repository, spec.ref, cache)
+    check_free(source, spec.branch or f"convoy/{spec.workspace}")
+    selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
+    tasks = () if spec.planner else _tasks(spec, selection, source.commit)
+    if not spec.planner and (bad := unplannable(tasks)) is not None:
+        raise bad
+    files = tuple(file.path for file in selection.files)
+    return Preview(
+        spec, source.commit, files, selection.absent, selection.skipped, tasks, bool(job.workspace)
+    )
+
+
+def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Selection:
+    """The job's files. A complaint about the i-th path names the task that it is of."""
+    try:
+        return choose(named_paths(spec.tasks))
+    except BadInput as bad:
+        raise BadInput(field_of(spec, bad.field), bad.reason, bad.remedy) from bad
+
+
+def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, ...]:
+    """The first stage's tasks, by the rule of the job's fold."""
+    files = tuple(file.path for file in selection.files)
+    return planned_tasks(spec, Imported(commit=commit, files=files, absent=tuple(selection.absent)))
+
+
+async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "") -> str:
+    """Submit a job and wait for the answer; gives the job's id.
+
+    If the fleet has the job, but takes long to read its repository, the answer is not waited for. A job that
+    is submitted again under the same `key` is not started twice.
+
+    Raises:
+        BadInput: the job is refused.
+        Unavailable: the broker can't be reached, or no orchestrator has read the submission.
+        TooLarge: the job does not fit a record.
+    """
+    # If two users retry a job at the same moment, its work is still paid for once.
+    key = f"retry-{spec.retry.job}" if spec.retry.job else spec.retry.follow_up or key or uuid.uuid4().hex
+    job_id, seconds = ids.job_id(key.encode(), 0, 0), START_SECONDS if is_starting else ANSWER_SECONDS
+    accepted = await request(fleet, key, lambda: write_submission(fleet, spec, key), seconds)
+    if accepted is None and not await _is_known(fleet, job_id):
+        reason = f"no answer within {seconds:.0f} s"
+        remedy = f"Check that `convoy orchestrator` runs. It will take the job: convoy watch {job_id}"
+        raise Unavailable("orchestrator", reason, remedy)
+    return job_id
+
+
+async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
+    """The workspace of a job that was just submitted; empty if the fleet's choice is not known yet."""
+    if looked.names_workspace:
+        return looked.spec.workspace
+    try:
+        async with asyncio.timeout(CHOICE_SECONDS):
+            imported = await wait_for(lambda: fleet.jobs().imported(job_id), CHOICE_SECONDS)
+    except (Unavailable, RedisError, TimeoutError):  # the job is submitted all the same
+        return ""
+    if imported is None:
+        return ""
+    return imported.choice.workspace if imported.choice else looked.spec.workspace
+
+
+async def _is_known(fleet: Fleet, job_id: str) -> bool:
+    """Whether the projection has the job. Without a projection nothing is known."""
+    try:
+        async with asyncio.timeout(LOOK_SECONDS):
+            return await fleet.jobs().job(job_id) is not None
+    except (Unavailable, TimeoutError):
+        return False
+
+
+async def write_submission(fleet: Fleet, spec: JobSpec, key: str) -> str:
+    """Submit a job under a key of its own, without waiting; gives the id that it will have.
+
+    Raises:
+        Unavailable: the broker can't be reached.
+        TooLarge: the job does not fit a record.
+    """
+    job_id = ids.job_id(key.encode(), 0, 0)
+    attributes = {
+        "messaging.system": "kafka",
+        "messaging.operation.name": "send",
+        "messaging.operation.type": "send",
+        "messaging.destination.name": fleet.topics.submissions,
+        "convoy.job.id": job_id,
+    }
+    with fleet.tracing.begin("convoy.submit", {}, SpanKind.PRODUCER, attributes):
+        record = Outgoing(fleet.topics.submissions, key, _as_json(spec))
+        await write(fleet, fleet.tracing.stamped([record]))
+    return job_id
+
+
+def _as_json(spec: JobSpec) -> bytes:
+    """Encode a job without the empty fields of its tasks: a retry may list thousands of them."""
+    job = msgspec.to_builtins(spec)
+    for part in (job, job["retry"]):
+        part["tasks"] = [
+            {name: value for name, value in task.items() if value not in ("", (), None)}
+            for task in part["tasks"]
+        ]
+    return msgspec.json.encode(job)

@@ -1,0 +1,34 @@
+"""Writes records as a client of a fleet, in the name of the user."""
+
+import getpass
+import os
+from collections.abc import Sequence
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.workers.bus.protocol import Outgoing
+
+SOURCE = "client"
+
+
+async def write(fleet: Fleet, outputs: Sequence[Outgoing]) -> None:
+    """Write records as a client.
+
+    Raises:
+        Unavailable: the broker can't be reached.
+        TooLarge: a record is over the cap.
+    """
+    await fleet.bus.partition_counts([])  # reports an unreachable broker long before a write times out
+    producer = fleet.bus.producer(SOURCE)
+    try:
+        await producer.write(outputs)
+    finally:
+        await producer.close()
+
+
+def user_name() -> str:
+    """The name of whoever runs this command, for the logs."""
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):
+        # A container may run under an id that has no name.
+        return f"uid {os.getuid()}"

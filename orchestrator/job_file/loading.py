@@ -1,0 +1,419 @@
+"""Loads and checks a job file.
+
+The same checks run in `convoy submit` and on every record of `submissions`. Every complaint names the field
+in the words of the file.
+"""
+
+import math
+import posixpath
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
+from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, parse
+from codeconvoy.orchestrator.job_file.plans import planning_problems
+from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
+from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Consistency, Strategy
+from codeconvoy.schemas.globs import compile_glob, compile_globs
+from codeconvoy.schemas.job.task_graph import order_problems
+from codeconvoy.schemas.job_spec import (
+    MAX_PARALLEL,
+    MAX_PRIORITY,
+    Budget,
+    JobSpec,
+    Pipeline,
+    TaskKind,
+    TaskSpec,
+)
+from codeconvoy.schemas.paths import check_workspace, normalise
+from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
+from codeconvoy.workers.git.publish import check_branch
+from codeconvoy.workers.git.source import Local, check_ref, locate
+from codeconvoy.workers.sandbox.service_presets import service_problems
+
+DEFAULTS = frozenset({Strategy.FIRST_WRITER_WINS, Strategy.LAST_WRITER_WINS})
+"""What may settle a conflict for which no person came."""
+DECISIVE = DEFAULTS | {Strategy.HUMAN}
+"""Strategies that end every conflict: nothing is tried after them."""
+MAX_SECONDS = 365 * 86_400
+MAX_ROUNDS = 100
+MAX_NUMBER = 2**31 - 1
+
+
+def load(path: Path) -> JobSpec:
+    """The job that a YAML file asks for, with a relative repository path made absolute.
+
+    A relative path starts from the file's own directory, wherever the command is run.
+
+    Raises:
+        BadInput: the file can't be read, is no YAML or is no job; nothing else is checked here.
+    """
+    try:
+        with path.open("rb") as file:
+            text = file.read(MAX_BYTES + 1)
+    except OSError as error:
+        raise BadInput(str(path), f"it can't be read: {error.strerror}", "Check the path") from error
+    return absolute(parse(text), path.resolve().parent)
+
+
+def absolute(spec: JobSpec, directory: Path) -> JobSpec:
+    """The spec with a local repository as an absolute path: a worker runs somewhere else.
+
+    Raises:
+        BadInput: the repository is neither a path nor a URL.
+    """
+    where = locate(spec.repository)
+    if isinstance(where, Local):
+        return msgspec.structs.replace(spec, repository=str((directory / where.path).resolve()))
+    return spec
+
+
+def check_absolute(spec: JobSpec) -> None:
+    """See that a local repository is named as a worker can find it.
+
+    Raises:
+        BadInput: its path is relative.
+    """
+    where = locate(spec.repository)
+    if isinstance(where, Local) and not where.path.is_absolute():
+        remedy = "Give a URL, or an absolute path on the machine of the git workers"
+        raise BadInput("repository", f"{spec.repository!r} is a relative path", remedy)
+
+
+def spec_of_goals(
+    directory: Path,
+    goals: Sequence[str],
+    agents: Sequence[str],
+    *,
+    check: str = "",
+    prepare: str = "",
+    usd: float = 0,
+    workspace: str = "",
+) -> JobSpec:
+    """The job that gives each goal a coding agent of its own.
+
+    Args:
+        directory: in the repository that they work on.
+        goals: what shall be done.
+        agents: roles of coding agents, which take turns.
+        check: a command that the result must pass; empty: none.
+        prepare: a command that installs what the project depends on; empty: none.
+        usd: a limit for all of them; 0: none.
+        workspace: the job's; empty: the one that all jobs on this repository share.
+    """
+    root = next((one for one in (directory, *directory.parents) if (one / ".git").exists()), directory)
+    tasks = (TaskSpec(role=agents[i % len(agents)], goal=goal) for i, goal in enumerate(goals))
+    return JobSpec(
+        repository=str(root),
+        goal="\n".join(goals),
+        tasks=tuple(tasks),
+        pipeline=Pipeline(generate=(), review=(), test=()),
+        check=check,
+        prepare=prepare,
+        budget=Budget(usd=usd),
+        workspace=workspace,
+    )
+
+
+def check(spec: JobSpec, roles: Mapping[str, Role]) -> None:
+    """Refuse a job that can't be done as it stands.
+
+    Args:
+        spec: what was asked for.
+        roles: the roles of this fleet, by name.
+
+    Raises:
+        BadInput: the first of its problems.
+    """
+    for problem in problems(spec, roles):
+        raise problem
+
+
+def roles_asked(spec: JobSpec) -> tuple[str, ...]:
+    """The roles that a job may ask, each once."""
+    stages = spec.pipeline
+    edits = stages.generate if spec.files or spec.planner else ()
+    planner = (spec.planner,) if spec.planner else ()
+    tasks = (task.role for task in spec.tasks)
+    has_paths = any(task.path for task in spec.tasks) or (
+        bool(spec.files or spec.planner) and not spec.plans_goals
+    )
+    judges = (*stages.review, *stages.test) if has_paths else ()
+    merger = (stages.merge,) if _merges(spec) else ()
+    return tuple(dict.fromkeys((*planner, *edits, *tasks, *judges, *merger, *spec.accept.roles)))
+
+
+def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Everything that is wrong with a job, in the order of its fields."""
+    texts: tuple[Callable[[], object], ...] = (
+        partial(locate, spec.repository),
+        partial(check_ref, spec.ref),
+        *((partial(check_workspace, spec.workspace),) if spec.workspace else ()),
+        *((partial(check_branch, spec.branch),) if spec.branch else ()),
+        partial(compile_globs, spec.files, "files"),
+        partial(compile_globs, spec.exclude, "exclude"),
+        *(partial(compile_glob, o.glob, f"overrides[{i}].glob") for i, o in enumerate(spec.overrides)),
+        *(
+            (partial(_check_spelling, spec.directory, "directory", spec.directory.rstrip("/")),)
+            if spec.directory
+            else ()
+        ),
+        partial(_check_spelling, spec.test_directory, "test_directory", spec.test_directory.rstrip("/")),
+        partial(check_reporting, spec.check, spec.check_report, spec.recheck, spec.directory),
+    )
+    for text in texts:
+        try:
+            text()
+        except BadInput as bad:
+            yield bad
+    if not spec.goal.strip() and not (spec.tasks and all(task.goal.strip() for task in spec.tasks)):
+        yield BadInput("goal", "it is empty", "Write what the agents should do")
+    yield from _work(spec)
+    for i, task in enumerate(spec.tasks[:MAX_TASKS_PER_JOB]):
+        yield from _task(task, f"tasks[{i}]", roles)
+    yield from order_problems(spec.tasks[:MAX_TASKS_PER_JOB])
+    yield from planning_problems(spec, roles)
+    yield from _pipeline(spec, roles)
+    yield from accept_problems(spec, roles)
+    yield from protect_problems(spec)
+    yield from pull_request_problems(spec)
+    yield from _strategies(spec)
+    yield from _merge(spec, roles)
+    yield from _limits(spec)
+    yield from _retry(spec)
+    yield from _prices(spec, roles)
+    yield from _test_command(spec.test_command)
+    yield from service_problems(spec.services)
+    yield from _hooks(spec, roles)
+
+
+def check_reporting(check: str, report: str, recheck: str, directory: str) -> None:
+    """Check a job's `check_report` and `recheck`.
+
+    Raises:
+        BadInput: one lacks what it builds on, or the report is no file in the repository.
+    """
+    if recheck and not report:
+        raise BadInput("recheck", "only a report names the failed tests", "Set check_report, too")
+    if not report:
+        return
+    if not check:
+        raise BadInput("check_report", "there is no check that could write it", "Set check, too")
+    if report.startswith("/") or report.endswith("/"):
+        reason = f"{report!r} is not a relative path of files"
+        raise BadInput("check_report", reason, "Write it like junit.xml or reports/*.xml")
+    compile_glob(posixpath.normpath(posixpath.join(directory, report)), "check_report")
+
+
+def _work(spec: JobSpec) -> Iterator[BadInput]:
+    if not (spec.files or spec.tasks or spec.planner):
+        yield BadInput("files", "nothing to work on", "Set one of files, tasks or planner")
+    if spec.planner and spec.tasks:
+        yield BadInput("planner", "tasks are set, too", "Leave out planner, or tasks")
+    if len(spec.tasks) > MAX_TASKS_PER_JOB:
+        yield BadInput(
+            "tasks", f"{len(spec.tasks)} are more than {MAX_TASKS_PER_JOB}", "Make several jobs of it"
+        )
+    if spec.files and not spec.pipeline.generate:
+        yield BadInput("pipeline.generate", "no role edits the files", "Name one")
+
+
+def _task(task: TaskSpec, field: str, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    kind = RoleKind.TEST if task.kind is TaskKind.TEST else RoleKind.EDIT
+    yield from _role(task.role, f"{field}.role", kind, roles)
+    if not task.path:
+        yield from _without_path(task, field, roles)
+    elif task.writes:
+        yield BadInput(f"{field}.writes", "the task has a path", "Name the other files in `also`")
+    named = [(task.path, f"{field}.path")] if task.path else []
+    named += [(path, f"{field}.also[{i}]") for i, path in enumerate(task.also)]
+    named += [(path, f"{field}.reads[{i}]") for i, path in enumerate(task.reads)]
+    for path, at in named:
+        try:
+            _check_spelling(path, at, path)
+        except BadInput as bad:
+            yield bad
+
+
+def _check_spelling(given: str, field: str, path: str) -> None:
+    """Refuse a path that has a shorter spelling: two of them would be two files."""
+    if (spelled := normalise(path, field)) != given:
+        raise BadInput(field, f"{given!r} is not the shortest spelling", f"Write {spelled}")
+
+
+def _without_path(task: TaskSpec, field: str, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Only a coding agent finds the files that a goal is about."""
+    if task.kind is TaskKind.TEST:
+        yield BadInput(f"{field}.path", "there is none", "Name the file that needs tests")
+    elif task.role in roles and roles[task.role].needs_path:
+        fit = ", ".join(sorted(role.name for role in roles.values() if not role.needs_path))
+        reason = f"there is none, and role {task.role!r} only edits files that are named"
+        yield BadInput(f"{field}.path", reason, f"Name a file, or use a coding agent: {fit or 'none yet'}")
+    if task.also:
+        yield BadInput(f"{field}.also", "the task has no path", "Use globs in `writes`")
+    try:
+        compile_globs(task.writes, f"{field}.writes")
+    except BadInput as bad:
+        yield bad
+
+
+def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    stages = (
+        ("generate", spec.pipeline.generate, RoleKind.EDIT),
+        ("review", spec.pipeline.review, RoleKind.REVIEW),
+        ("test", spec.pipeline.test, RoleKind.TEST),
+    )
+    for stage, names, kind in stages:
+        for i, name in enumerate(names):
+            yield from _role(name, f"pipeline.{stage}[{i}]", kind, roles)
+            if name in names[:i]:
+                yield BadInput(f"pipeline.{stage}[{i}]", f"{name!r} is listed twice", "List each role once")
+    if spec.planner:
+        yield from _role(spec.planner, "planner", RoleKind.PLAN, roles)
+    if len(spec.pipeline.test) > 1:
+        yield BadInput("pipeline.test", "only one role can write the tests", "Name one")
+    reviewers = len(spec.pipeline.review)
+    if spec.pipeline.quorum < 1 or (reviewers and spec.pipeline.quorum > reviewers):
+        yield BadInput(
+            "pipeline.quorum",
+            f"{spec.pipeline.quorum} of {reviewers} reviewers",
+            f"Use 1 to {max(reviewers, 1)}",
+        )
+
+
+def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    role = roles.get(name)
+    if role is None:
+        yield BadInput(field, f"unknown role {name!r}", did_you_mean(name, roles))
+    elif not _can_do(role, kind):
+        fit = ", ".join(sorted(other.name for other in roles.values() if _can_do(other, kind)))
+        yield BadInput(
+            field, f"{name!r} is a role for {role.kind}, not {kind}", f"Use one of: {fit or 'none yet'}"
+        )
+
+
+def _can_do(role: Role, kind: RoleKind) -> bool:
+    """Whether a role does a kind of work. Every coding agent can plan."""
+    return role.kind is kind or (kind is RoleKind.PLAN and not role.needs_path)
+
+
+def _strategies(spec: JobSpec) -> Iterator[BadInput]:
+    lists = [("strategies", spec.strategies)]
+    lists += [(f"overrides[{i}].strategies", o.strategies) for i, o in enumerate(spec.overrides)]
+    usable = sorted(Strategy)
+    for field, strategies in lists:
+        if not strategies:
+            yield BadInput(field, "it is empty", f"Use some of: {', '.join(usable)}")
+        for i, strategy in enumerate(strategies):
+            if strategy in strategies[:i]:
+                yield BadInput(
+                    f"{field}[{i}]", f"{str(strategy)!r} is listed twice", "Name each strategy once"
+                )
+            elif i and strategies[i - 1] in DECISIVE:
+                last = str(strategies[i - 1])
+                yield BadInput(
+                    f"{field}[{i}]",
+                    f"{str(strategy)!r} is never tried, since {last!r} ends every conflict",
+                    f"List it before {last!r}, or leave it out",
+                )
+    yield from _overwriting(spec, (*lists, ("human.default", (spec.human.default,))))
+    if spec.human.default not in DEFAULTS:
+        yield BadInput(
+            "human.default",
+            f"{spec.human.default!s} may resolve nothing",
+            f"Use one of: {', '.join(sorted(DEFAULTS))}",
+        )
+
+
+def _overwriting(spec: JobSpec, lists: Iterable[tuple[str, Sequence[Strategy]]]) -> Iterator[BadInput]:
+    """Who may overwrite what he has not seen asks for no strong consistency."""
+    if spec.consistency is not Consistency.STRONG:
+        return
+    for field, strategies in lists:
+        if Strategy.LAST_WRITER_WINS in strategies:
+            yield BadInput(
+                field,
+                "'last_writer_wins' overwrites changes that its author has not seen, which "
+                "'consistency: strong' rules out",
+                "Use another strategy, or 'consistency: eventual'",
+            )
+
+
+def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Who merges is there, and somebody does its work: a merger that ships has no provider yet."""
+    if not _merges(spec):
+        return
+    name = spec.pipeline.merge
+    yield from _role(name, "pipeline.merge", RoleKind.MERGE, roles)
+    if name in roles and not roles[name].provider:
+        reason = f"{name!r}, which `semantic` asks, has no provider"
+        remedy = "Give it one in the roles file (CONVOY_ROLES), or leave semantic out of the strategies"
+        yield BadInput("pipeline.merge", reason, remedy)
+
+
+def _retry(spec: JobSpec) -> Iterator[BadInput]:
+    for i, task in enumerate(spec.retry.tasks):
+        field = f"retry.tasks[{i}]"
+        if not 0 <= task.index < len(spec.tasks):
+            yield BadInput(f"{field}.index", f"there is no task {task.index}", "Use `convoy retry`")
+            continue
+        own = spec.tasks[task.index]
+        if outside := set(task.changed) - {own.path, *own.also}:
+            reason = f"{min(outside)!r} is not a file of the task"
+            yield BadInput(f"{field}.changed", reason, "Use `convoy retry`")
+
+
+def _limits(spec: JobSpec) -> Iterator[BadInput]:
+    limits: tuple[tuple[str, float, float, float], ...] = (
+        ("max_rounds", spec.max_rounds, 1, MAX_ROUNDS),
+        ("task_deadline_seconds", spec.task_deadline_seconds, 0, MAX_SECONDS),
+        ("deadline_seconds", spec.deadline_seconds, 1, MAX_SECONDS),
+        ("human.deadline_seconds", spec.human.deadline_seconds, 1, MAX_SECONDS),
+        ("budget.usd", spec.budget.usd, 0, MAX_NUMBER),
+        ("budget.tokens", spec.budget.tokens, 0, 2**53),
+        ("budget.seconds", spec.budget.seconds, 0, MAX_SECONDS),
+        ("parallel", spec.parallel, 0, MAX_PARALLEL),
+        ("priority", spec.priority, -MAX_PRIORITY, MAX_PRIORITY),
+    )
+    for field, value, least, most in limits:
+        if not math.isfinite(value) or not least <= value <= most:
+            yield BadInput(field, f"{value} is out of range", f"Use {least} to {most}")
+
+
+def _prices(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """A budget needs to know what each model of the job costs, before a call is made."""
+    if not (spec.budget.usd > 0 or spec.budget.tokens > 0):
+        return
+    for role in (roles[name] for name in roles_asked(spec) if name in roles):
+        if "login" in role.options:
+            reason = f"the role {role.name!r} uses a login: what it costs is known only afterwards"
+            yield BadInput("budget", reason, "Leave out the budget, or give the role a key instead")
+
+
+def _merges(spec: JobSpec) -> bool:
+    """True where a merger may be asked."""
+    lists = (spec.strategies, *(override.strategies for override in spec.overrides))
+    return any(Strategy.SEMANTIC in strategies for strategies in lists)
+
+
+def _hooks(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Hooks run on a checkout, so they would miss the edits of any other kind of agent."""
+    for name in roles_asked(spec) if spec.hooks else ():
+        if name in roles and roles[name].needs_path and roles[name].kind in (RoleKind.EDIT, RoleKind.TEST):
+            reason = f"they run only on the edits of coding agents, and role {name!r} is none"
+            yield BadInput("hooks", reason, "Use a coding agent, or run the hooks in the check")
+
+
+def _test_command(command: str) -> Iterator[BadInput]:
+    if "{path}" not in command:
+        yield BadInput("test_command", "{path} is missing", "Put it where the path of the test file belongs")
+    if "PYTHONPATH=" in command and "$PYTHONPATH" not in command:
+        # The sandbox has the reporter of tests there.
+        reason = "without the PYTHONPATH that is there, no test can be reported as passed"
+        yield BadInput("test_command", reason, "Add to it: PYTHONPATH=src:$PYTHONPATH")

@@ -1,0 +1,48 @@
+"""Parses and validates the commands about tasks: tell, answer, approve and reject."""
+
+import re
+from collections.abc import Mapping
+
+import msgspec
+
+from codeconvoy.schemas.commands import AnswerCommand, TaskCommand, TellCommand
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
+
+_UNWRITABLE = re.compile("[\0\ud800-\udfff]")
+_FIELDS = (
+    "Give command (tell, answer, approve or reject), job_id, task_id and text; for an answer also question"
+)
+
+
+def read_command(fields: Mapping[str, object]) -> TaskCommand:
+    """Return the command that decoded JSON stands for.
+
+    Raises:
+        BadInput: a field is missing, unknown or wrong.
+    """
+    try:
+        command: TaskCommand = msgspec.convert(fields, TaskCommand)
+    except (msgspec.ValidationError, UnicodeError) as error:
+        raise BadInput("command", str(error), _FIELDS) from error
+    for name in ("job_id", "task_id", "by"):
+        if not getattr(command, name).isprintable():
+            raise BadInput(name, "it holds a character that is not printable", "Leave that out")
+    if command.text or isinstance(command, TellCommand | AnswerCommand):
+        check_text(command.text)
+    return command
+
+
+def check_text(text: str) -> None:
+    """Check the text of a message.
+
+    Raises:
+        BadInput: it is empty, too long, or not text.
+    """
+    if not text.strip():
+        raise BadInput("text", "it is empty", "Write what the agent should know")
+    if _UNWRITABLE.search(text):
+        raise BadInput("text", "it is not valid UTF-8, or holds a zero byte", "Send plain text")
+    if (size := len(text.encode())) > MAX_MESSAGE_BYTES:
+        reason = f"it has {size:,} bytes, more than {MAX_MESSAGE_BYTES:,}"
+        raise BadInput("text", reason, "Shorten it, or send it in parts")

@@ -1,1 +1,0 @@
-"""Jobs: submitted, planned, followed to their end."""

@@ -1,0 +1,147 @@
+"""The orchestrator: drives every job from its submission to its end. Reads `jobs`.
+
+The job's fold decides; this carries out its commands.
+"""
+
+from collections.abc import Iterable, Sequence
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.orchestrator.service.spread import partition_for, turns_in
+from codeconvoy.orchestrator.service.submissions import submitted_job
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.errors import BadInput, Unencodable
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job import fold as job_fold
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch, Propose, Say, StartFollowUp
+from codeconvoy.schemas.job.waits import next_look, timed_facts
+from codeconvoy.schemas.job.work_kinds import lane_of
+from codeconvoy.schemas.job_facts import FactPayload, Heartbeat, JobFact, JobSubmitted, Submission
+from codeconvoy.schemas.proposals import ProposalRecord, Void
+from codeconvoy.schemas.submissions import answer_to
+from codeconvoy.schemas.topics import PRIORITY_HEADER
+from codeconvoy.workers.bus.limits import key_text
+from codeconvoy.workers.bus.protocol import Outgoing, Record
+from codeconvoy.workers.bus.records import decoded
+from codeconvoy.workers.bus.tracing import TRACEPARENT, Headers, carried, context_in, trace_of
+from codeconvoy.workers.projection.job_projector import JobConsumer
+
+NAME = "orchestrator"
+
+
+class Orchestrator(JobConsumer):
+    """The orchestrator, as a `FoldConsumer`."""
+
+    name = NAME
+
+    @override
+    def wait(self, state: JobState) -> int | None:
+        return next_look(state)
+
+    @override
+    def due(self, key: str, state: JobState, now: int) -> Sequence[Outgoing]:
+        return carried(self._facts(state, timed_facts(state, now), now), _own_context(state))
+
+    @override
+    def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:
+        fact = decoded(self._codec, record, JobFact)
+        begins = isinstance(fact.payload, JobSubmitted) and state.spec is None and not state.ended
+        if begins:
+            state = msgspec.structs.replace(state, turns=turns_in(record.headers))
+        after, commands = job_fold.fold(state, fact)
+        if begins and (submitted := context_in(record.headers)):
+            after = msgspec.structs.replace(after, trace=submitted[TRACEPARENT].decode())
+        return after, carried(self._carry_out(after, commands, now), _cause(after, record))
+
+    def _carry_out(self, job: JobState, commands: Iterable[Command], now: int) -> list[Outgoing]:
+        outputs = []
+        for command in commands:
+            match command:
+                case Dispatch():
+                    outputs.append(self._dispatched(job, command, now))
+                case Propose():
+                    outputs.append(self._proposed(job, command, now))
+                case Say(payload=payload):
+                    outputs += self._facts(job, [payload], now)
+                case AnswerSubmission(submission=submission, refusal=refusal):
+                    outputs.append(self._answer(submission, refusal or job.job_id))
+                case StartFollowUp():
+                    outputs.append(self._follow_up(command, now))
+        return outputs
+
+    def _answer(self, submission: Submission, outcome: str | Refusal) -> Outgoing:
+        answer = answer_to(submission, outcome)
+        return Outgoing(self._topics.submission_answers, key_text(submission.key), answer)
+
+    def _follow_up(self, command: StartFollowUp, now: int) -> Outgoing:
+        job_id = ids.job_id(command.spec.retry.follow_up.encode(), 0, 0)
+        fact = submitted_job(job_id, command.spec, command.submission, now)
+        try:
+            return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact))
+        except Unencodable as error:
+            reason = f"its follow-up fits into no record: {error}"
+            return self._answer(command.submission, Refusal(field="text", reason=reason, remedy="Shorten it"))
+
+    def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
+        """A task on its queue. One that fits into no record is given up, as if its worker had done so."""
+        task = command.task
+        headers = {PRIORITY_HEADER: b"%d" % task.priority} if task.priority else {}
+        partition = partition_for(job, task, self._topics.partitions)
+        try:
+            topic = self._topics.tasks(task.role)
+            return Outgoing(topic, lane_of(task), self._codec.encode(task), headers, partition)
+        except (Unencodable, BadInput) as error:
+            void = Void(reason=f"the task can't be put on its queue: {error}"[:MAX_REASON_CHARS])
+            return self._proposed(job, Propose(task.task_id, task.round, void), now)
+
+    def _proposed(self, job: JobState, command: Propose, now: int) -> Outgoing:
+        assert job.spec is not None, "a job without a spec has no tasks"
+        record = ProposalRecord(
+            workspace=job.spec.workspace,
+            job_id=job.job_id,
+            task_id=command.task_id,
+            round=command.round,
+            source=NAME,
+            timestamp=now,
+            payload=command.payload,
+        )
+        return Outgoing(self._topics.proposals, record.workspace, self._codec.encode(record))
+
+    def _facts(self, job: JobState, payloads: Iterable[FactPayload], now: int) -> list[Outgoing]:
+        """Facts for a job's own log. Their ids follow from how far that was read."""
+        facts = (
+            JobFact(
+                fact_id=_fact_id(job, payload, number),
+                job_id=job.job_id,
+                timestamp=now,
+                source=NAME,
+                payload=payload,
+            )
+            for number, payload in enumerate(payloads)
+        )
+        return [Outgoing(self._topics.jobs, job.job_id, self._codec.encode(fact)) for fact in facts]
+
+
+def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:
+    position = job.seen_at if isinstance(payload, Heartbeat) else job.facts  # heartbeats are not counted
+    return ids.derived("fact", job.job_id, type(payload).__name__, position, number)
+
+
+def _own_context(job: JobState) -> Headers:
+    """The trace context of a job's submission; empty if it had none."""
+    return {TRACEPARENT: job.trace.encode()} if job.trace else {}
+
+
+def _cause(job: JobState, record: Record) -> Headers:
+    """The context for what is written because of a record: the record's own if that is of the job's trace.
+
+    Another job's work, a person or a client of another kind may have moved this job, too: what it does then
+    still belongs to its own trace.
+    """
+    if not job.trace:
+        return context_in(record.headers)
+    own, context = _own_context(job), context_in(record.headers)
+    return context if trace_of(context) == trace_of(own) else own

@@ -1,0 +1,145 @@
+"""Accepts jobs and commands from anybody. Reads `submissions`, answers on `submissions.answers`.
+
+A submission that is no job is answered here. Of all others the job's fold decides: they may name a job that
+exists, and whether one can begin is known once its repository has been read.
+"""
+
+import logging
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.orchestrator.job_file.job_json import decode_submission, parse_json
+from codeconvoy.orchestrator.job_file.loading import check, check_absolute
+from codeconvoy.orchestrator.job_file.plans import resolve_planner
+from codeconvoy.orchestrator.job_file.task_commands import read_command
+from codeconvoy.orchestrator.service.spread import TurnCounter
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.commands import action_of
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.errors import BadInput, Unencodable
+from codeconvoy.schemas.job_facts import CommandSubmitted, JobFact, JobSubmitted, Submission
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.submissions import answer_to
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.bus.limits import key_bytes
+from codeconvoy.workers.bus.protocol import Outgoing, Record
+from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
+from codeconvoy.workers.store.reads import ReadFields
+
+logger = logging.getLogger(__name__)
+
+SUBMISSIONS = "submissions"
+MAX_KEY_BYTES = 1_000
+
+
+def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
+    """The job that a submission asks for.
+
+    Raises:
+        BadInput: it is no job, or can't be done as it stands.
+    """
+    spec = resolve_planner(parse_json(value), roles)
+    check_absolute(spec)
+    check(spec, roles)
+    return spec
+
+
+def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) -> JobFact:
+    """Return the first fact of a job."""
+    submitted = JobSubmitted(
+        spec=spec,
+        submission=submission,
+        chooses_workspace=not spec.workspace,
+        has_preflight=spec.preflight,
+        may_use_gate=True,
+        remembers_votes=True,
+        has_pauses=True,
+    )
+    return _fact(job_id, submitted, now)
+
+
+def _fact(job_id: str, payload: JobSubmitted | CommandSubmitted, now: int) -> JobFact:
+    fact_id = ids.derived("submitted", payload.submission.partition, payload.submission.offset)
+    return JobFact(fact_id=fact_id, job_id=job_id, timestamp=now, source=SUBMISSIONS, payload=payload)
+
+
+class Submissions(FoldConsumer[int]):
+    """The consumer of `submissions`, as a `FoldConsumer`.
+
+    Its states count the submissions under a key. Nothing depends on them, and none is stored.
+    """
+
+    name = SUBMISSIONS
+
+    def __init__(self, codec: Codec, topics: Topics, roles: Mapping[str, Role]) -> None:
+        """`roles` are those that jobs may name."""
+        self._codec, self._topics, self._roles = codec, topics, roles
+        self.topic = topics.submissions
+        self._turns = TurnCounter()
+
+    @override
+    def empty(self, key: str) -> int:
+        return 0
+
+    @override
+    async def load(self, wanted: Mapping[str, Wanted[int]], read: ReadFields) -> Mapping[str, int]:
+        return dict.fromkeys(not_loaded(wanted), 0)
+
+    @override
+    def dump(self, key: str, before: int | None, after: int) -> Mapping[str, bytes | None]:
+        return {}
+
+    @override
+    def weigh(self, state: int) -> int:
+        return 100
+
+    @override
+    def wait(self, state: int) -> int | None:
+        return None
+
+    @override
+    def due(self, key: str, state: int, now: int) -> Sequence[Outgoing]:
+        return ()
+
+    @override
+    def step(self, state: int, record: Record, now: int) -> tuple[int, Sequence[Outgoing]]:
+        submission = Submission(key=key_bytes(record.key), partition=record.partition, offset=record.offset)
+        try:
+            return state + 1, (self._submitted(submission, record.value, now),)
+        except BadInput as bad:
+            refusal = Refusal.of(bad)
+        except Exception as error:
+            # Anybody writes here: no record may stop the partition, whatever was not thought of.
+            logger.exception("checking submission %s/%s failed", record.partition, record.offset)
+            reason = f"checking it failed: {type(error).__name__}"
+            refusal = Refusal(field="job", reason=reason, remedy="See the orchestrator's log; report it")
+        answer = answer_to(submission, refusal)
+        return state + 1, (Outgoing(self._topics.submission_answers, record.key, answer),)
+
+    def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
+        """The submission for the log of its job."""
+        if len(submission.key) > MAX_KEY_BYTES:
+            reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
+            raise BadInput("key", reason, "Use a shorter one")
+        fields = decode_submission(value)
+        headers: Mapping[str, bytes] = {}
+        if isinstance(fields, dict) and "command" in fields:
+            command = read_command(fields)
+            job_id, action = command.job_id, action_of(command)
+            digest = ids.sha256(msgspec.json.encode(action))[:16]
+            fact = _fact(job_id, CommandSubmitted(submission=submission, action=action, digest=digest), now)
+        else:
+            job_id = ids.job_id(submission.key, submission.partition, submission.offset)
+            spec = read_job(value, self._roles)
+            fact = submitted_job(job_id, spec, submission, now)
+            headers = self._turns.header_for(job_id, spec, self._topics.partitions)
+        try:
+            return Outgoing(self._topics.jobs, job_id, self._codec.encode(fact), headers)
+        except Unencodable as error:
+            raise BadInput(
+                "job", f"it fits into no record: {error}", "Shorten or correct its texts"
+            ) from error

@@ -1,0 +1,106 @@
+"""Describes both sides of a conflict that waits for a person."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from difflib import unified_diff
+from enum import StrEnum
+
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
+from codeconvoy.orchestrator.views.conflicts import OpenConflict
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
+from codeconvoy.workers.resolution.three_way import Clash, MergedTree, merge_trees
+from codeconvoy.workers.resolution.validate import objections
+from codeconvoy.workers.source_code.charset import as_utf_8
+from codeconvoy.workers.tasks.merge_sides import MergeSides, read_sides
+
+
+class Side(StrEnum):
+    """Who wins where both sides have changed the same lines."""
+
+    OURS = "ours"
+    THEIRS = "theirs"
+
+
+@dataclass(frozen=True, slots=True)
+class Opened:
+    """A conflict with all that its resolution needs."""
+
+    conflict: OpenConflict
+    proposed: Proposed
+    sides: MergeSides
+    merged: MergedTree
+    """What a merge task takes of git's merge; the rest clashes."""
+
+
+async def open_up(log: LogReader, parts: WorkerParts, conflict: OpenConflict) -> Opened:
+    """Read a conflict, and merge what git can.
+
+    Raises:
+        Unavailable: its proposal is not on the log any more.
+    """
+    if conflict.proposal >= 0:
+        record = await parts.records.proposal(conflict.workspace, conflict.proposal)
+    else:
+        record = await _latest_proposal(log, conflict)
+    if record is None or not isinstance(record.payload, Proposed):
+        raise Unavailable("log", f"the proposal of task {conflict.task_id} is gone", "Do the task again")
+    proposed = record.payload
+    sides = await read_sides(parts.files, conflict.workspace, proposed)
+    return Opened(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
+
+
+def checked_merge(sides: MergeSides) -> MergedTree:
+    """git's merge, in which a file that a merge task refuses clashes, too."""
+    merged = merge_trees(sides.base, sides.ours, sides.theirs, sides.contents)
+    refused = {
+        file.path: Clash(file.path, "; ".join(against), file.sides, merged.files[file.path].mode)
+        for file in merged.merged
+        if (against := objections(file.path, file.content, file.sides))
+    }
+    return MergedTree(
+        {path: entry for path, entry in merged.files.items() if path not in refused},
+        tuple(file for file in merged.merged if file.path not in refused),
+        (*merged.clashes, *refused.values()),
+    )
+
+
+async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRecord | None:
+    found = None
+    async for _, record in log.of_key(log.topics.proposals, conflict.workspace, ProposalRecord):
+        payload = record.payload
+        if (
+            record.task_id == conflict.task_id
+            and isinstance(payload, Proposed)
+            and payload.merge is None
+            and payload.dequeues == NOT_QUEUED
+        ):
+            found = record
+    return found
+
+
+def purpose_of(opened: Opened) -> str:
+    """What the author of a proposal wanted, in a line: many agents' programs report nothing."""
+    return (opened.proposed.summary or opened.proposed.terms.goal.strip()).partition("\n")[0]
+
+
+def deleted_by(opened: Opened, clash: Clash) -> Side | None:
+    """The side that has deleted a file which the other one has changed."""
+    if clash.sides is not None:  # it may have another name there
+        return None
+    is_ours, is_theirs = clash.path in opened.sides.ours, clash.path in opened.sides.theirs
+    return None if is_ours == is_theirs else Side.THEIRS if is_ours else Side.OURS
+
+
+def side_diffs(clash: Clash, context: int = 1) -> Iterator[tuple[Side, Sequence[str]]]:
+    """What each side has done to the base, as lines of a unified diff."""
+    if clash.sides is not None:
+        yield Side.OURS, _diff(clash.sides.base, clash.sides.ours, context)
+        yield Side.THEIRS, _diff(clash.sides.base, clash.sides.theirs, context)
+
+
+def _diff(before: bytes | None, after: bytes | None, context: int) -> Sequence[str]:
+    old, new = (as_utf_8(side or b"").decode("utf-8", "replace").splitlines() for side in (before, after))
+    return list(unified_diff(old, new, lineterm="", n=context))[2:]

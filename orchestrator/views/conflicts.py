@@ -1,0 +1,103 @@
+"""Finds the conflicts that wait for a person."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.voting import awaits_vote
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.projection.projector import WORKSPACES
+from codeconvoy.workers.projection.record_reader import RecordReader
+from codeconvoy.workers.projection.workspace_fields import round_field, round_in
+
+
+@dataclass(frozen=True, slots=True)
+class OpenConflict:
+    """A proposal that waits for a person."""
+
+    workspace: str
+    job_id: str
+    """Empty: it is a commit, which belongs to no job."""
+    task_id: str
+    round: int
+    """The round that a person's proposal is for."""
+    reason: str
+    path: str = ""
+    """The file that the task is about; empty for a commit, and if a coding agent has found the files."""
+    files: tuple[str, ...] = ()
+    """What that agent has edited."""
+    deadline: int = 0
+    """Milliseconds since the epoch; 0: none."""
+    proposal: int = -1
+    """Its offset on `proposals`; -1: it has to be looked for."""
+
+
+async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
+    """All conflicts that wait for a person: of jobs, then of commits that could not be taken in."""
+    jobs = await fleet.jobs().jobs()
+    waiting = [conflict_of(job, state) for job in jobs for state in job.tasks.values() if waits(state)]
+    log = RecordReader(fleet.bus.reader(), fleet.codec, fleet.topics)
+    found = [one if one.path else await _with_files(log, one) for one in waiting]
+    return [*found, *await conflicts_without_job(fleet)]
+
+
+async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
+    """The conflicts of commits that could not be taken in, and of rescued drafts."""
+    found = []
+    store, prefix = fleet.store(WORKSPACES), round_field("", "")[:-1]
+    for number in range(fleet.topics.partitions):
+        async for name, raw in store.scan(number, prefix):
+            known = round_in(raw)
+            if not known.job_id and known.answer is not None and _is_conflict(known.answer):
+                workspace, _, task_id = name.removeprefix(prefix).partition(":")
+                found.append(OpenConflict(workspace, "", task_id, known.number + 1, known.answer.reason))
+    return found
+
+
+def _is_conflict(answer: Answer) -> bool:
+    return answer.kind is AnswerKind.SENT_BACK and not answer.check_output
+
+
+async def _with_files(log: RecordReader, conflict: OpenConflict) -> OpenConflict:
+    """The conflict of a coding agent, with the files that it has edited."""
+    record = await log.proposal(conflict.workspace, conflict.proposal) if conflict.proposal >= 0 else None
+    if record is None or not isinstance(record.payload, Proposed):
+        return conflict
+    return replace(conflict, files=tuple(edit.path for edit in record.payload.edits))
+
+
+def waits(state: TaskState) -> bool:
+    """Whether a task waits for a person to resolve its conflict."""
+    return state.status is TaskStatus.HUMAN and not awaits_vote(state)
+
+
+def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
+    """The conflict of a task that waits for a person."""
+    return OpenConflict(
+        workspace=state.task.workspace,
+        job_id=job.job_id,
+        task_id=state.task.task_id,
+        round=state.task.round,
+        reason=state.reason,
+        path=state.task.path,
+        deadline=max(0, state.deadline),
+        proposal=state.former.proposal if state.former else -1,
+    )
+
+
+def pick(found: Sequence[OpenConflict], wanted: str) -> OpenConflict:
+    """The conflict of this file, or of the task whose id begins so.
+
+    Raises:
+        BadInput: there is none, or there are several.
+    """
+    chosen = [one for one in found if wanted in (one.path, *one.files) or one.task_id.startswith(wanted)]
+    if not chosen:
+        raise BadInput("CONFLICT", f"{wanted!a} waits for nobody", "`convoy conflicts list` shows what does")
+    if len(chosen) > 1:
+        names = ", ".join(one.task_id for one in chosen)
+        raise BadInput("CONFLICT", f"{wanted!a} has {len(chosen)} conflicts: {names}", "Give a task's id")
+    return chosen[0]

@@ -1,0 +1,81 @@
+"""Split votes that wait for a person: what the person sees, and which task their vote is for."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.earlier_votes import veto_in
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.voting import awaits_vote, ballots_of
+from codeconvoy.schemas.tasks import ReviewWork
+from codeconvoy.schemas.votes import PERSON, Ballot
+
+
+@dataclass(frozen=True, slots=True)
+class OpenDecision:
+    """A change on which the reviewers disagree, or of which a person has rejected an earlier version."""
+
+    job_id: str
+    task_id: str
+    """The arbiter's task. Each version of the change gets a new one."""
+    author: str
+    """The author's task; empty if the vote is about one file."""
+    path: str
+    goal: str
+    ballots: tuple[Ballot, ...]
+    deadline: int
+    """When the change counts as rejected, in milliseconds since the epoch; 0: not set yet."""
+    rejection: Ballot | None = None
+    """A person's vote against an earlier version."""
+    reply: str = ""
+    """The author's reply to the votes on earlier versions."""
+
+
+def open_decisions(job: JobState) -> list[OpenDecision]:
+    """Return the split votes of a job that wait for a person."""
+    return [
+        OpenDecision(
+            job.job_id,
+            task_id,
+            state.author,
+            state.task.path,
+            state.task.goal,
+            votes_on(job, state),
+            max(0, state.deadline),
+            veto_in(job, work.earlier_votes),
+            work.reply,
+        )
+        for task_id, state in job.tasks.items()
+        if awaits_vote(state) and isinstance(work := state.task.work, ReviewWork)
+    ]
+
+
+def decision_of(job: JobState, state: TaskState) -> OpenDecision:
+    """Return the open decision of an arbiter's task, or of an author's.
+
+    Raises:
+        BadInput: there is none.
+    """
+    task_id, found = state.task.task_id, open_decisions(job)
+    for decision in found:
+        if (
+            task_id in (decision.task_id, decision.author)
+            or job.tasks[decision.task_id].unit == state.unit == decision.path
+        ):
+            return decision
+    waiting = ", ".join(one.task_id for one in found)
+    remedy = f"These tasks wait for one: {waiting}" if found else "`convoy watch` shows when a vote is split"
+    raise BadInput("TASK", f"task {task_id} is {state.status}, and waits for no decision", remedy)
+
+
+def votes_on(job: JobState, state: TaskState) -> tuple[Ballot, ...]:
+    """Return all votes on an author's proposals, oldest first. For a voter: those it saw, and its own."""
+    if isinstance(work := state.task.work, ReviewWork):
+        return (*work.ballots, *ballots_of([state]))
+    return ballots_of(one for one in job.tasks.values() if one.author == state.task.task_id)
+
+
+def arbitrations_of(job: JobState, path: str, change: int) -> Sequence[Ballot]:
+    """Return people's votes on a file as of a change or later. Unlike agents' votes, they leave no event."""
+    voters = (one for one in job.tasks.values() if one.task.role == PERSON and one.task.path == path)
+    return ballots_of(one for one in voters if one.change >= change)

@@ -1,0 +1,129 @@
+"""The drafts of tasks: what a coding agent has left in its checkout. People read them, and propose them."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.proposals import LeftOut, Proposed
+from codeconvoy.schemas.tasks import ReviewWork, Task
+from codeconvoy.schemas.workspace.protection import protected_paths
+from codeconvoy.workers.agents.size_limits import excess_of
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.projection.task_records import latest_draft
+from codeconvoy.workers.resolution.markers import has_conflict, original_of
+from codeconvoy.workers.resolution.object_store import object_store
+from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
+
+
+@dataclass(frozen=True, slots=True)
+class Patch:
+    """All edits that an agent has left, also those that can't be proposed."""
+
+    diff: bytes
+    missing: Mapping[str, str]
+    """Files that could not be kept, with the reason."""
+
+
+async def patch_of(fleet: Fleet, task: Task) -> Patch:
+    """Return the last draft of a task as a patch.
+
+    Raises:
+        BadInput: it has none.
+    """
+    draft, left_out = await read_draft(fleet, task)
+    diff = await diff_of(FileReader(fleet.workspaces(), fleet.cache), task.workspace, draft)
+    missing = {file.path: file.reason for file in left_out if not file.patch}
+    return Patch(diff + b"".join(file.patch for file in left_out), missing)
+
+
+async def reviewed_patch(fleet: Fleet, state: TaskState) -> Patch:
+    """Return the change that a reviewer or an arbiter votes on."""
+    parts, task, work = WorkerParts.of(fleet, _client()), state.task, state.task.work
+    assert isinstance(work, ReviewWork), "only a review has one"
+    if work.held is None:
+        change = await change_of_file(parts.files, task, work.since, state.change or task.after)
+        return Patch(change.diff.encode(), {})
+    proposed = await HeldProposals(parts.files, parts.records).read(task.workspace, work.held)
+    return Patch(await diff_of(parts.files, task.workspace, proposed), {})
+
+
+async def draft_of(fleet: Fleet, task: Task) -> Proposed:
+    """The last draft of a task.
+
+    Raises:
+        BadInput: it has none.
+    """
+    draft, _ = await read_draft(fleet, task)
+    return draft
+
+
+async def command_for_draft(fleet: Fleet, task: Task) -> str:
+    """Return the command that gets the edits of a draft, with `{task}` for the id; empty if it has none.
+
+    Raises:
+        BadInput: the task has no draft.
+    """
+    draft, left_out = await read_draft(fleet, task)
+    is_refused = excess_of(draft) or protected_edits(task, draft) or conflicted_paths(draft)
+    if is_refused or any(file.patch for file in left_out):
+        return "convoy task show {task} --diff"
+    return "convoy task rescue {task}" if draft.edits else ""
+
+
+async def read_draft(fleet: Fleet, task: Task) -> tuple[Proposed, Sequence[LeftOut]]:
+    """Return the last draft of a task, and the files that were left out of it.
+
+    Raises:
+        BadInput: the task has no draft.
+    """
+    stored = await latest_draft(WorkerParts.of(fleet, _client()).records, task)
+    draft = stored.proposal.payload if stored is not None else None
+    if stored is None or not isinstance(draft, Proposed):
+        remedy = "Only coding agents leave drafts, when they end. They are kept for a month"
+        raise BadInput("TASK", f"task {task.task_id} has no draft", remedy)
+    if stored.proposal.workspace != task.workspace:
+        remedy = f"Use the task that it continues: {stored.proposal.task_id}"
+        raise BadInput("TASK", f"task {task.task_id} has no draft of its own", remedy)
+    return draft, stored.left_out
+
+
+async def diff_of(files: FileReader, workspace: str, draft: Proposed) -> bytes:
+    """A draft as `git diff` prints it, against the snapshot that it was made on."""
+    before = [SeenFile(edit.path, edit.base, offset=edit.found_at) for edit in draft.edits if edit.base]
+    found = await files.fill(workspace, await files.workspaces.contents(workspace, before))
+    with object_store() as store:
+        for content in (*(file.content for file in found), *(edit.content for edit in draft.edits)):
+            if content is not None:
+                store.add(content)
+        base = store.tree({edit.path: edit.base for edit in draft.edits if edit.base})
+        made = store.tree({edit.path: edit.result for edit in draft.edits if edit.result})
+        return store.patch(base, made)
+
+
+def protected_edits(task: Task, draft: Proposed) -> Sequence[str]:
+    """Return the files of a draft that the task's job protects."""
+    return protected_paths(task.terms.protect, ((edit.path, edit.result) for edit in draft.edits))
+
+
+def conflicted_paths(draft: Proposed) -> list[str]:
+    """Return the files of a draft that hold conflict markers, or were set aside."""
+    return [
+        edit.path
+        for edit in draft.edits
+        if has_conflict(edit.content or b"") or (edit.base is None and original_of(edit.path))
+    ]
+
+
+def rescue_id(task: Task) -> str:
+    """Return the task id under which a person proposes the draft of a task."""
+    return ids.derived("rescue", task.task_id, task.round)
+
+
+def _client() -> str:
+    return f"client/{user_name()}"

@@ -1,0 +1,66 @@
+"""Finds the commands that get the work which an ended job has left behind."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.tasks import EditWork, PublishWork
+from codeconvoy.workers.agents.coding.progress import RedisActivities
+
+MAX_DRAFTS = 5
+DRAFT_SECONDS = 30.0
+"""For stopped agents to store their drafts, and for reading them."""
+_ID_CHARS = 8
+
+
+def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
+    """Yield a label and a command for each way to go on with an ended job as a whole."""
+    if not job.ended or job.spec is None or job.refusal is not None:
+        return
+    short = job.job_id[:_ID_CHARS]
+    if job.status is not JobStatus.SUCCEEDED or any(
+        one.stage is not Stage.DONE for one in job.units.values()
+    ):
+        budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
+        yield "continue", f"convoy retry {short}{budget}"
+    publishing = [one for one in job.tasks.values() if isinstance(one.task.work, PublishWork)]
+    last = max(publishing, key=lambda one: one.number, default=None)
+    if job.tally.changes and (last is None or last.status is not TaskStatus.DONE):
+        yield "publish", f"convoy publish {short}"
+
+
+async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, str]]:
+    """Return the first tasks that have left edits in a draft, each with the command that gets them.
+
+    Only coding agents leave drafts. If those can't be read now, `convoy retry` still finds them later.
+    """
+    stopped = [
+        state
+        for state in job.tasks.values()
+        if state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED)
+        and isinstance(state.task.work, EditWork)
+        and not (state.is_blocked or state.queued)  # the gate's summary names the queued ones
+        and not ((role := fleet.roles.get(state.task.role)) and role.needs_path)
+    ]
+    found: list[tuple[TaskState, str]] = []
+    if not stopped:
+        return found
+    from codeconvoy.orchestrator.views.drafts import command_for_draft  # slow to import
+
+    activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+    with suppress(TimeoutError, ConvoyError, RedisError):
+        async with asyncio.timeout(DRAFT_SECONDS):
+            for state in stopped:
+                await activities.wait_until_ended([state.task.task_id])
+                with suppress(BadInput):  # it has no draft
+                    if command := await command_for_draft(fleet, state.task):
+                        found.append((state, command.format(task=state.task.task_id[:_ID_CHARS])))
+                if len(found) == MAX_DRAFTS:
+                    break
+    return found

@@ -1,0 +1,95 @@
+"""Finds a job or a task by its id, and the later one that continues it."""
+
+from collections.abc import Mapping, Sequence
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.workers.projection.protocol import Jobs
+from codeconvoy.workers.projection.task_records import task_ids
+
+SHOWN = 5
+"""Tasks that a message names."""
+
+
+async def find_task(projection: Jobs, prefix: str) -> tuple[JobState, TaskState]:
+    """The task whose id begins so, with its job.
+
+    Raises:
+        BadInput: there is none, or there are several.
+    """
+    return task_in(await projection.jobs(), prefix)
+
+
+def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]:
+    """Do what `find_task` does, for jobs that are loaded already."""
+    for job in jobs if prefix else ():  # an `id` of a job file means the latest job that has it
+        if named := next((state for state in job.tasks.values() if state.name == prefix), None):
+            return job, named
+    found = {
+        task_id: (job, state)
+        for job in jobs
+        for task_id, state in job.tasks.items()
+        if task_id.startswith(prefix)
+    }
+    if prefix in found:
+        return found[prefix]
+    if not prefix or not found:
+        remedy = "`convoy tasks JOB` lists the tasks of a job"
+        raise BadInput("TASK", f"no task's id begins with {prefix!a}", remedy)
+    if len(found) > 1:
+        names = ", ".join(sorted(found)[:SHOWN])
+        raise BadInput("TASK", f"{len(found)} tasks begin with {prefix!a}: {names}", "Use more characters")
+    return next(iter(found.values()))
+
+
+def latest_tasks(jobs: Sequence[JobState]) -> Mapping[str, tuple[JobState, TaskState]]:
+    """Map each task's id to the last task that continues it, or else to itself, with its job."""
+    return {
+        task_id: (job, state)
+        for job in sorted(jobs, key=lambda job: job.submitted_at)
+        for state in job.tasks.values()
+        for task_id in task_ids(state.task)
+    }
+
+
+def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskState]:
+    """Return the task that holds the conversation of a task now, with its job.
+
+    Raises:
+        BadInput: the task is unknown, or a job that continues it has not created its tasks yet.
+    """
+    if (found := latest_tasks(jobs).get(task_id)) is None:
+        raise BadInput("TASK", f"there is no task {task_id!r}", "`convoy tasks JOB` lists the tasks of a job")
+    for job in continuing_jobs(jobs, [found[1]]):
+        if not job.ended:
+            reason = f"job {job.job_id} continues task {task_id}, and is still starting"
+            raise BadInput("TASK", reason, f"Try again when its agent runs: convoy watch {job.job_id}")
+    return found
+
+
+def continuing_jobs(jobs: Sequence[JobState], states: Sequence[TaskState]) -> list[JobState]:
+    """Return the jobs that continue any of these tasks."""
+    wanted = {state.task.task_id for state in states}
+    return [
+        job
+        for job in jobs
+        if job.spec and any(wanted.intersection(one.continues) for one in job.spec.retry.tasks)
+    ]
+
+
+def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
+    """Return the last of the jobs that continue a job; the job itself if it was never retried."""
+    retries = {one.spec.retry.job: one for one in jobs if one.spec is not None}
+    while job.job_id in retries:
+        job = retries.pop(job.job_id)
+    return job
+
+
+def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
+    """Map the id of each job and task that a later job continues to that job."""
+    found: dict[str, JobState] = {}
+    for job in reversed(jobs):
+        if job.spec is not None and job.refusal is None:
+            continued = (task_id for task in job.spec.retry.tasks for task_id in task.continues)
+            found |= dict.fromkeys(filter(None, (job.spec.retry.job, *continued)), job)
+    return found

@@ -1,0 +1,154 @@
+"""Derives from the facts of a job what each task did when, and why it waited."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+
+from codeconvoy.orchestrator.views.results import awaited_by
+from codeconvoy.schemas.job.fold import fold
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.voting import awaits_vote
+from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
+from codeconvoy.schemas.tasks import AddTestsWork
+
+NO_WORKER_YET = "waits for a worker to start it"
+SHORTEST_WAIT_MS = 1_000
+"""A shorter time between the dispatch of a round and its start is not shown as a wait."""
+
+
+class Phase(StrEnum):
+    """What an open task is doing."""
+
+    WORKING = "working"
+    WAITING = "waiting"
+    PERSON = "needs you"
+    REVIEW = "in review"
+    MERGING = "merging"
+    GATE = "at the gate"
+
+
+class MarkKind(StrEnum):
+    """How a round has ended."""
+
+    LANDED = "landed"
+    SENT_BACK = "sent back"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True)
+class PhaseSpan:
+    """A time in which a task was in one phase. Times are in milliseconds since the epoch."""
+
+    phase: Phase
+    why: str
+    round: int
+    start: int
+    end: int | None = None
+    """None: the task is still in this phase."""
+
+    def started_at(self, began: int) -> "tuple[PhaseSpan, ...]":
+        """Split a span of work into the wait for a worker and the work itself."""
+        if began - self.start < SHORTEST_WAIT_MS:
+            return (self,)
+        wait = replace(self, phase=Phase.WAITING, why=self.why or NO_WORKER_YET, end=began)
+        return wait, replace(self, why="", start=began)
+
+
+@dataclass(frozen=True, slots=True)
+class RoundMark:
+    """The end of a round that has landed a change, was sent back, or has failed."""
+
+    kind: MarkKind
+    at: int
+    text: str
+    change: int = 0
+
+
+@dataclass(slots=True)
+class TaskHistory:
+    """The phases, results and cost of one task."""
+
+    spans: list[PhaseSpan] = field(default_factory=list)
+    marks: list[RoundMark] = field(default_factory=list)
+    usd: float = 0.0
+    """The cost that the task's results have reported. A round without a result reports none."""
+
+
+_PHASES: Mapping[TaskStatus, tuple[Phase, str]] = {
+    TaskStatus.MERGING: (Phase.MERGING, ""),
+    TaskStatus.QUEUED: (Phase.GATE, ""),
+    TaskStatus.HELD: (Phase.REVIEW, ""),
+    TaskStatus.LAST_CALL: (Phase.WAITING, "its deadline has passed"),
+    TaskStatus.VOIDED: (Phase.WAITING, "its round is being stopped"),
+    TaskStatus.ASKING: (Phase.PERSON, "asks a question"),
+}
+_NEW_TRY = (TaskStatus.DISPATCHED, TaskStatus.WAITING, TaskStatus.HUMAN)
+
+
+def phase_of(job: JobState, state: TaskState) -> tuple[Phase, str]:
+    """Return the phase of an open task, and the reason if it waits or is delayed."""
+    match state.status:
+        case TaskStatus.DISPATCHED:
+            delays = (one.reason for one in reversed(state.troubles) if one.round == state.task.round)
+            return Phase.WORKING, next(delays, "")
+        case TaskStatus.WAITING:
+            return Phase.WAITING, awaited_by(job, state) or "waits for a free agent"
+        case TaskStatus.HUMAN:
+            return Phase.PERSON, "the vote is split" if awaits_vote(state) else "has a conflict"
+    return _PHASES[state.status]
+
+
+class Timeline:
+    """Folds the facts of one job, and keeps the history of each task. It reads no clock."""
+
+    def __init__(self, job_id: str) -> None:
+        self.job = JobState(job_id=job_id)
+        self.tasks: dict[str, TaskHistory] = {}
+        self._held_usd: dict[str, float] = {}
+
+    def add(self, fact: JobFact) -> None:
+        """Fold the next fact of the job's log."""
+        before, self.job = self.job, fold(self.job, fact)[0]
+        for task_id, (old, new) in self.job.tasks.changed_since(before.tasks).items():
+            assert new is not None, "no task is ever removed"
+            history = self.tasks.setdefault(task_id, TaskHistory())
+            self._move(history, old, new)
+            answer = fact.payload
+            if isinstance(answer, RoundAnswered) and answer.task_id == task_id and old is not None:
+                self._note_answer(history, old, answer)
+
+    def _move(self, history: TaskHistory, old: TaskState | None, new: TaskState) -> None:
+        at, spans = self.job.updated_at, history.spans
+        is_same = old is not None and (old.status, old.task.round) == (new.status, new.task.round)
+        if is_same:
+            if new.status is TaskStatus.DISPATCHED and (why := phase_of(self.job, new)[1]):
+                spans[-1] = replace(spans[-1], why=why)
+            return
+        if spans and spans[-1].end is None:
+            spans[-1] = replace(spans[-1], end=at)
+        if new.status.is_open:
+            spans.append(PhaseSpan(*phase_of(self.job, new), new.task.round, at))
+        if new.status is TaskStatus.FAILED:
+            history.marks.append(RoundMark(MarkKind.FAILED, at, new.reason))
+        elif old is not None and _was_sent_back(old, new):
+            history.marks.append(RoundMark(MarkKind.SENT_BACK, at, new.reason))
+
+    def _note_answer(self, history: TaskHistory, old: TaskState, fact: RoundAnswered) -> None:
+        if fact.changed:
+            landed = RoundMark(MarkKind.LANDED, self.job.updated_at, fact.summary, fact.answer.change)
+            history.marks.append(landed)
+        # An accepted proposal lands in a round of its own, and repeats the usage that it was held with.
+        if fact.usage is not None and old.acceptance is None:
+            # A tester's proposal includes the author's.
+            included = self._held_usd.get(old.author, 0) if isinstance(old.task.work, AddTestsWork) else 0
+            history.usd += max(0, fact.usage.cost_usd - included)
+            self._held_usd[fact.task_id] = fact.usage.cost_usd
+        for index, span in enumerate(history.spans if fact.seconds else ()):
+            if span.phase is Phase.WORKING and span.round == fact.round and span.end is not None:
+                history.spans[index : index + 1] = span.started_at(span.end - round(1000 * fact.seconds))
+                break
+
+
+def _was_sent_back(old: TaskState, new: TaskState) -> bool:
+    has_ended = old.status is TaskStatus.HELD or new.task.round > old.task.round
+    return old.status.is_open and has_ended and new.status in _NEW_TRY and bool(new.reason)

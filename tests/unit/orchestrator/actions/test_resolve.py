@@ -1,0 +1,249 @@
+"""Conflicts that wait for a person: found, shown and resolved by an ordinary proposal."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import cast
+
+import msgspec
+import pytest
+
+from codeconvoy.orchestrator.actions import resolve
+from codeconvoy.orchestrator.actions.resolve import choose, take
+from codeconvoy.orchestrator.cli.conflicts import files_of
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
+from codeconvoy.orchestrator.views import conflicts
+from codeconvoy.orchestrator.views.conflict_sides import (
+    Opened,
+    checked_merge,
+    deleted_by,
+    open_up,
+    purpose_of,
+)
+from codeconvoy.orchestrator.views.conflicts import OpenConflict, conflict_of, open_conflicts, pick
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline
+from codeconvoy.schemas.proposals import Edit, Proposed, Terms
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
+from codeconvoy.workers.projection.protocol import SeenFile, Snapshot
+from codeconvoy.workers.resolution.object_store import file_entry
+from codeconvoy.workers.tasks.merge_sides import MergeSides
+from tests.support.git_repos import commit, repository, tree_of
+from tests.support.memory_fleet import CODEC, MemoryFleet, replacing
+from tests.support.waits import WAIT_SECONDS
+
+Files = Mapping[str, bytes]
+FILES = {"a.py": b"x = 1\n\n\n\ny = 1\n", "b.py": b"z = 1\n"}
+
+
+def spec_of(repo: Path, *roles: str) -> JobSpec:
+    return JobSpec(
+        repository=str(repo),
+        workspace="w",
+        branch="out",
+        goal="Count",
+        files=("*.py",),
+        pipeline=Pipeline(generate=roles, review=(), test=()),
+        strategies=(Strategy.HUMAN,),
+    )
+
+
+def parts_of(fleet: Fleet) -> WorkerParts:
+    return cast(MemoryFleet, fleet).worker_parts("client/me")
+
+
+async def opened(fleet: Fleet, wanted: str) -> Opened:
+    log = LogReader(fleet.bus.reader(), CODEC, fleet.topics)
+    chosen = pick(await open_conflicts(fleet), wanted)
+    return await open_up(log, parts_of(fleet), chosen)
+
+
+def in_conflict(tmp_path: Path, then: Callable[[Fleet, Opened], Awaitable[None]]) -> dict[str, bytes]:
+    """Two agents change the same line, the slow one after the other has landed. Gives the branch."""
+    repo = repository(tmp_path / "repo", FILES)
+    begun, landed = asyncio.Event(), asyncio.Event()
+
+    async def fast(context: Context) -> Answer:
+        await begun.wait()
+        return replacing(b"x = 1", b"x = 2")(context)
+
+    async def slow(context: Context) -> Answer:
+        if context.task.path == "a.py":
+            begun.set()
+        await landed.wait()
+        content = (context.file.content or b"").replace(b"x = 1", b"x = 3").replace(b"y = 1", b"y = 3")
+        return Edits((FileEdit(context.task.path, content),), summary="threes")
+
+    async def run() -> None:
+        memory = MemoryFleet({"fast": fast, "slow": slow}, tmp_path / "cache")
+        fleet = cast(Fleet, memory)
+        async with asyncio.timeout(WAIT_SECONDS), memory.running():
+            await memory.tell("j", JobSubmitted(spec=spec_of(repo, "fast", "slow")))
+
+            async def has_landed() -> bool:
+                return "w" in await fleet.workspaces().names() and bool(await fleet.workspaces().changes("w"))
+
+            await memory.until(has_landed)
+            landed.set()
+            await memory.until(lambda: open_conflicts(fleet))
+            await then(fleet, await opened(fleet, "a.py"))
+            assert (await memory.end_of("j")).status is JobStatus.SUCCEEDED
+            assert not await open_conflicts(fleet)
+
+    asyncio.run(run())
+    return {path: content for path, (_, content) in tree_of(repo, "out").items()}
+
+
+@pytest.mark.parametrize(("ours", "line"), [(True, b"x = 2"), (False, b"x = 3")])
+def test_a_side_is_taken_where_both_clash_and_git_merges_the_rest(
+    tmp_path: Path, ours: bool, line: bytes
+) -> None:
+    async def then(fleet: Fleet, found: Opened) -> None:
+        [clash] = found.merged.clashes
+        assert clash.path == "a.py" and clash.sides is not None
+        proposal = take(found, ours=ours)
+        answer = await resolve.propose(fleet, parts_of(fleet), found.conflict, proposal)
+        assert answer.kind is AnswerKind.LANDED
+
+    assert in_conflict(tmp_path, then)["a.py"] == line + b"\n\n\n\ny = 3\n"
+
+
+def test_a_content_is_checked_and_lands(tmp_path: Path) -> None:
+    async def then(fleet: Fleet, found: Opened) -> None:
+        for wrong in (b"x = (\n", b"<<<<<<< ours\nx = 1\n=======\nx = 2\n>>>>>>> theirs\n"):
+            with pytest.raises(BadInput, match=r"a\.py"):
+                choose(found, lambda _, wrong=wrong: wrong)  # type: ignore[misc]
+        assert choose(found, lambda _: b"x = (\n", force=True).edits
+        proposal = choose(found, lambda _: b"x = 4\n")
+        answer = await resolve.propose(fleet, parts_of(fleet), found.conflict, proposal)
+        assert answer.kind is AnswerKind.LANDED
+
+    assert in_conflict(tmp_path, then)["a.py"] == b"x = 4\n"
+
+
+def test_a_commit_that_conflicts_is_taken_in_by_a_person(tmp_path: Path) -> None:
+    repo = repository(tmp_path / "repo", FILES)
+
+    async def run() -> None:
+        memory = MemoryFleet({"fast": replacing(b"x = 1", b"x = 2")}, tmp_path / "cache")
+        fleet = cast(Fleet, memory)
+        async with asyncio.timeout(WAIT_SECONDS), memory.running():
+            assert (await memory.do("j", spec_of(repo, "fast"))).status is JobStatus.SUCCEEDED
+            commit(repo, {"a.py": b"x = 9\n\n\n\ny = 1\n", "b.py": b"z = 9\n"}, "nines")
+            unseen = await memory.do("k", spec_of(repo, "fast"))
+            assert unseen.status is JobStatus.FAILED and "`convoy conflicts`" in unseen.reason
+            [waiting] = await open_conflicts(fleet)
+            assert waiting.job_id == "" and "a.py" in waiting.reason
+            found = await opened(fleet, waiting.task_id[:8])
+            proposal = take(found, ours=False)
+            parts = parts_of(fleet)
+            answer = await resolve.propose(fleet, parts, found.conflict, proposal)
+            assert answer.kind is AnswerKind.LANDED
+            assert not await open_conflicts(fleet)
+            assert await resolve.publish_commit(fleet, found.conflict, answer) == "published on out"
+
+    asyncio.run(run())
+    files = {path: content for path, (_, content) in tree_of(repo, "out").items()}
+    assert files == {"a.py": b"x = 9\n\n\n\ny = 1\n", "b.py": b"z = 9\n"}
+
+
+def test_a_conflict_of_a_coding_agent_is_named_by_the_files_that_it_has_edited(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its task names none."""
+    monkeypatch.setattr(
+        conflicts, "conflict_of", lambda job, state: replace(conflict_of(job, state), path="")
+    )
+
+    async def then(fleet: Fleet, found: Opened) -> None:
+        assert files_of(found.conflict) == "a.py"
+        proposal = take(found, ours=False)
+        await resolve.propose(fleet, parts_of(fleet), found.conflict, proposal)
+
+    assert in_conflict(tmp_path, then)["a.py"] == b"x = 3\n\n\n\ny = 3\n"
+
+
+def test_a_conflict_is_named_by_its_file_or_task() -> None:
+    def waiting(task_id: str, path: str) -> OpenConflict:
+        return OpenConflict("w", "j", task_id, 2, "", path)
+
+    found = [waiting("abc", "a.py"), waiting("abd", "b.py"), waiting("xyz", "b.py")]
+    assert pick(found, "a.py").task_id == "abc" and pick(found, "x").task_id == "xyz"
+    for wanted, reason in (("b.py", "has 2 conflicts: abd, xyz"), ("c.py", "waits for nobody")):
+        with pytest.raises(BadInput, match=reason):
+            pick(found, wanted)
+
+
+def opened_trees(base: Files, ours: Files, theirs: Files) -> Opened:
+    """The conflict of a proposal (theirs) with what the workspace holds by now."""
+    old, now, new = (
+        {path: file_entry(content) for path, content in side.items()} for side in (base, ours, theirs)
+    )
+    edits = tuple(
+        Edit(path=path, base=old.get(path), result=new.get(path), content=theirs.get(path))
+        for path in sorted({*base, *theirs})
+    )
+    held = {file_entry(content).blob: content for side in (base, ours, theirs) for content in side.values()}
+    snapshot = Snapshot(2, {path: SeenFile(path, now.get(path)) for path in sorted({*base, *ours, *theirs})})
+    sides = MergeSides(old, now, new, snapshot, held)
+    proposed = Proposed(snapshot=1, edits=edits, terms=Terms(strategies=(Strategy.HUMAN,)), result=Worked())
+    return Opened(OpenConflict("w", "j", "t", 2, ""), proposed, sides, checked_merge(sides))
+
+
+def landed(found: Opened, proposed: Proposed) -> Files:
+    """The workspace's files once a person's proposal has landed."""
+    known = dict(found.sides.contents)
+    known |= {edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content}
+    files = {**found.sides.ours, **{edit.path: edit.result for edit in proposed.edits}}
+    return {path: known[entry.blob] for path, entry in files.items() if entry is not None}
+
+
+def test_a_clean_merge_that_was_refused_is_a_clash() -> None:
+    base = b"x = 1\n\n\n\n\n\ny = 1\n"
+    ours, theirs = b"def total():\n    return 1\n\n\n" + base, base + b"\n\ndef total():\n    return 2\n"
+    found = opened_trees({"a.py": base}, {"a.py": ours}, {"a.py": theirs})
+    assert [(clash.path, clash.reason) for clash in found.merged.clashes] == [
+        ("a.py", "both sides add total")
+    ]
+    assert landed(found, choose(found, lambda _: b"x = 4\n")) == {"a.py": b"x = 4\n"}
+    assert landed(found, take(found, ours=True)) == {"a.py": ours}
+    assert landed(found, take(found, ours=False)) == {"a.py": theirs}
+
+
+def test_no_content_is_asked_for_if_nothing_clashes() -> None:
+    found = opened_trees({"a": b"1\n2\n3\n4\n"}, {"a": b"0\n2\n3\n4\n"}, {"a": b"1\n2\n3\n5\n"})
+    with pytest.raises(BadInput, match="no file clashes"):
+        choose(found, lambda _: b"mine\n")
+    assert landed(found, take(found, ours=False)) == {"a": b"0\n2\n3\n5\n"}
+
+
+def test_a_side_that_has_deleted_a_file_is_named() -> None:
+    """Its conflict has no lines to show."""
+    edited = {"a": b"2\n"}
+    for ours, theirs, side in (({}, edited, "ours"), (edited, {}, "theirs"), ({"a": b"3\n"}, edited, None)):
+        found = opened_trees({"a": b"1\n"}, ours, theirs)
+        assert [deleted_by(found, clash) for clash in found.merged.clashes] == [side]
+
+
+def test_an_author_who_reports_nothing_is_known_by_its_goal() -> None:
+    found = opened_trees({"a": b"1\n"}, {"a": b"2\n"}, {"a": b"3\n"})
+    terms = msgspec.structs.replace(found.proposed.terms, goal="Count on\nand on")
+    found = replace(found, proposed=msgspec.structs.replace(found.proposed, terms=terms))
+    assert purpose_of(found) == "Count on"
+
+
+@pytest.mark.parametrize("is_moved_by_us", [True, False])
+def test_a_binary_file_that_one_side_has_moved_is_taken_whole(is_moved_by_us: bool) -> None:
+    logo = b"\0" + bytes(range(256)) * 8
+    moved, edited = {"img/logo.png": logo + b"moved"}, {"logo.png": logo + b"edited"}
+    sides = (moved, edited) if is_moved_by_us else (edited, moved)
+    found = opened_trees({"logo.png": logo}, *sides)
+    for ours, side in zip((True, False), sides, strict=True):
+        assert landed(found, take(found, ours=ours)) == {"img/logo.png": next(iter(side.values()))}

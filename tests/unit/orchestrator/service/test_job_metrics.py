@@ -1,0 +1,127 @@
+"""The metrics of jobs, from their states: every figure counts once, wherever the job's partition is."""
+
+import asyncio
+
+from prometheus_client import CollectorRegistry
+
+from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
+from codeconvoy.schemas.job_spec import Budget, Pipeline
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import EditWork
+from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, spec
+
+PARTITION = 3
+
+
+class Watched:
+    """A job, and the metrics of a process that has its partition."""
+
+    def __init__(self, world: JobWorld) -> None:
+        self.world = world
+        self.registry = CollectorRegistry()
+        self.metrics = JobMetrics(self.registry, lambda: world.now)
+        self.seen: JobState = JobState(job_id=JOB)
+
+    def store(self) -> None:
+        """What has happened since the last batch is stored."""
+        before, self.seen = self.seen, self.world.state
+        asyncio.run(self.metrics.stored({PARTITION: {JOB: (before, self.seen)}}))
+
+    def take(self, state: JobState) -> None:
+        """The job waits when its partition is assigned."""
+        asyncio.run(self.metrics.stored({PARTITION: {JOB: (None, state)}}))
+
+    def __call__(self, name: str, **labels: str) -> float | None:
+        return self.registry.get_sample_value(f"convoy_{name}", labels)
+
+
+def edits(**fields: object) -> JobWorld:
+    world = JobWorld(spec(pipeline=EDITS_ONLY, **fields))
+    world.imports("a.py", "b.py")
+    return world
+
+
+def test_what_became_of_proposals_and_conflicts_is_counted() -> None:
+    world = edits(strategies=(Strategy.THREE_WAY, Strategy.REWORK))
+    of = Watched(world)
+    of.store()
+    task, _ = world.one(EditWork, "a.py")
+    role = task.role
+    assert of("open_tasks", role=role, status="dispatched") == 2
+    world.merges(task)
+    world.now += 7_000
+    of.store()
+    assert of("open_tasks", role="merge", status="merging") == 1
+    assert of("open_tasks", role=role, status="dispatched") == 1
+    assert of("oldest_undecided_proposal_seconds") == 7
+    world.send_back(task, "no", Strategy.THREE_WAY)
+    world.answer(world.one(EditWork, "b.py")[0], result=Worked())
+    of.store()
+    assert of("oldest_undecided_proposal_seconds") == 0
+    assert of("conflicts_total") == 1
+    assert of("conflict_resolutions_total", strategy="three_way", outcome="failed") == 1
+    world.writes(world.one(EditWork, "a.py"))
+    of.store()
+    assert of("conflict_resolutions_total", strategy="rework", outcome="resolved") == 1
+    found = {
+        kind: of("proposals_total", outcome=kind) for kind in ("landed", "sent_back", "unchanged", "void")
+    }
+    assert found == {"landed": 1, "sent_back": 1, "unchanged": 1, "void": 0}
+    assert of("tasks_total", role=role, outcome="done") == 2
+
+
+def test_reviews_tests_checks_and_stale_reads_are_counted() -> None:
+    world = JobWorld(spec(check="make", pipeline=Pipeline(generate=("g",), review=("r",), test=("t",))))
+    of = Watched(world)
+    world.imports("a.py")
+    task, _ = world.one(EditWork)
+    world.answer(task, AnswerKind.LANDED, Worked(), ["a.py"], stale=("b.py", "c.py"))
+    world.votes()
+    world.tests()
+    world.closes()
+    world.checks(passed=False)
+    world.now += 60_000
+    world.publishes()
+    of.store()
+    assert world.state.ended
+    assert of("stale_reads_total") == 2
+    assert of("reviews_total", outcome="approved") == 1
+    assert of("test_runs_total", outcome="passed") == 1
+    assert of("checks_total", outcome="failed") == 1
+    assert of("job_seconds_count", status="failed") == 1
+    assert of("job_seconds_sum", status="failed") == 60
+    assert of("jobs", status="running") == of("jobs", status="ending") == 0
+
+
+def test_figures_move_with_their_partition_and_counters_don_t() -> None:
+    world = edits()
+    one, other = Watched(world), Watched(world)
+    one.store()
+    one.metrics.revoked(PARTITION)
+    other.take(world.state)
+    other.take(world.state)
+    for of, running in (one, 0), (other, 1):
+        assert of("jobs", status="running") == running
+        assert bool(of("open_tasks", role="generator", status="dispatched")) == bool(running)
+    done = {"role": "git", "outcome": "done"}
+    assert (one("tasks_total", **done), other("tasks_total", **done)) == (1, None)
+
+
+def test_a_job_whose_budget_is_nearly_used_up_is_shown() -> None:
+    world = edits(budget=Budget(tokens=100))
+    of = Watched(world)
+    for call, tokens, nearly in ("a", 80, 0), ("b", 10, 1):
+        begun = CallBegun(call_id=call, task_id="t", round=1, worst=Amounts(tokens=100))
+        world.say(begun, CallEnded(call_id=call, spent=Amounts(tokens=tokens)))
+        of.store()
+        assert of("jobs_nearly_out_of_budget") == nearly
+    world.cancel()
+    world.answer_voids()
+    world.ends(JobStatus.CANCELLED)
+    of.store()
+    assert of("jobs_nearly_out_of_budget") == 0

@@ -1,0 +1,90 @@
+"""The phases, results and cost of tasks, as their job's facts give them."""
+
+from codeconvoy.orchestrator.views.timeline import NO_WORKER_YET, Timeline
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.events import Strategy, Usage
+from codeconvoy.schemas.job_facts import RoundAnswered
+from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
+from codeconvoy.schemas.results import Reviewed, Worked
+from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReviewWork
+from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, spec
+
+
+def histories(world, repeats=1):
+    timeline = Timeline(JOB)
+    for fact in world.log:
+        for _ in range(repeats):
+            timeline.add(fact)
+    return timeline.tasks
+
+
+def spans(history):
+    return [(span.phase, span.why, span.start, span.end) for span in history.spans]
+
+
+def answered(task, kind, usd, *, seconds=0.0, changed=(), round_=None):
+    usage = Usage(
+        provider="", model="", tokens_in=0, tokens_cached=0, tokens_out=0, cost_usd=usd, prompt_sha256=""
+    )
+    return RoundAnswered(
+        task_id=task.task_id,
+        round=round_ or task.round,
+        answer=Answer(kind=kind, change=len(changed), held=7),
+        result=Worked(),
+        changed=changed,
+        usage=usage,
+        seconds=seconds,
+    )
+
+
+def test_a_lane_has_each_phase_with_its_reason_also_if_facts_are_repeated():
+    tasks = (TaskSpec(role="a", path="a.py", id="first"), TaskSpec(role="a", path="b.py", needs=("first",)))
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
+    world.imports("a.py", "b.py")
+    task, _ = world.one(EditWork, "a.py")
+    world.now = 2_000
+    world.merges(task)
+    world.now = 3_000
+    world.send_back(task, "both changed line 1", Strategy.THREE_WAY)
+    task, _ = world.one(EditWork, "a.py")
+    world.delay(task, "HTTP 503")
+    world.now = 9_000
+    world.say(answered(task, AnswerKind.LANDED, 0.25, seconds=2, changed=("a.py",)))
+
+    found = histories(world)
+    first, second = found[task.task_id], found[world.one(EditWork, "b.py")[0].task_id]
+    assert spans(first) == [
+        ("working", "", 1_000, 2_000),
+        ("merging", "", 2_000, 3_000),
+        ("waiting", "HTTP 503", 3_000, 7_000),
+        ("working", "", 7_000, 9_000),
+    ]
+    assert [(mark.kind, mark.at, mark.change) for mark in first.marks] == [
+        ("sent back", 3_000, 0),
+        ("landed", 9_000, 1),
+    ]
+    assert spans(second) == [("waiting", "waits for first", 1_000, 9_000), ("working", "", 9_000, None)]
+    assert first.usd == 0.25 and histories(world, repeats=2) == found
+
+
+def test_a_held_change_is_paid_for_once():
+    accept = AcceptSpec(tester="tester", reviewers=("reviewer",))
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="a"),), pipeline=EDITS_ONLY, accept=accept))
+    world.imports()
+    author, _ = world.one(EditWork)
+    world.now = 6_000
+    world.say(answered(author, AnswerKind.HELD, 1.0, seconds=1))
+    tester, _ = world.one(AddTestsWork)
+    world.say(answered(tester, AnswerKind.HELD, 1.5))
+    reviewer, review = world.one(ReviewWork)
+    world.answer(reviewer, result=Reviewed(approved=True, lens="", held=review.held))
+    world.say(answered(author, AnswerKind.LANDED, 1.5, seconds=1, changed=("a.py",), round_=2))
+
+    found = histories(world)
+    assert (found[author.task_id].usd, found[tester.task_id].usd) == (1.0, 0.5)
+    assert [span[:2] for span in spans(found[author.task_id])] == [
+        ("waiting", NO_WORKER_YET),
+        ("working", ""),
+        ("in review", ""),
+        ("merging", ""),
+    ]

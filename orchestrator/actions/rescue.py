@@ -10,9 +10,7 @@ from codeconvoy.orchestrator.actions.publish import publish
 from codeconvoy.orchestrator.actions.resolve import ANSWER_SECONDS
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views.drafts import (
-    _client,
     conflicted_paths,
     protected_edits,
     read_draft,
@@ -64,7 +62,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     if undecided := conflicted_paths(draft):
         remedy = f"Let its agent resolve them with `convoy retry`. {patch_hint(task.task_id)}"
         raise BadInput("TASK", f"its edits have open conflicts in {first_names(undecided, 10)}", remedy)
-    user, writer = user_name(), WorkerParts.of(fleet, _client()).writer
+    user, writer = user_name(), fleet.writer(f"client/{user_name()}")
     proposed = msgspec.structs.replace(
         draft,
         reads=(),

@@ -13,7 +13,6 @@ import msgspec
 from codeconvoy.orchestrator.actions.own_rounds import wait_for_answer
 from codeconvoy.orchestrator.actions.publish import publish
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views.conflict_sides import Opened, purpose_of
 from codeconvoy.orchestrator.views.conflicts import OpenConflict
 from codeconvoy.schemas.answers import Answer, AnswerKind
@@ -28,7 +27,7 @@ from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.resolution.three_way import Clash, MergedTree
 from codeconvoy.workers.resolution.validate import objections, unreadable
 from codeconvoy.workers.tasks.merge_tasks import merged_edits
-from codeconvoy.workers.tasks.proposal_writer import wait_for
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 
 ANSWER_SECONDS = 60.0
 """How long an answer is waited for; it may be merged meanwhile."""
@@ -117,7 +116,7 @@ def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapp
 
 
 async def resolve_as(
-    fleet: Fleet, parts: WorkerParts, opened: Opened, proposed: Proposed, user: str
+    fleet: Fleet, writer: ProposalWriter, opened: Opened, proposed: Proposed, user: str
 ) -> tuple[Answer, str]:
     """Propose a resolution in a person's name. Return its answer, and what `publish_commit` returns.
 
@@ -127,20 +126,18 @@ async def resolve_as(
     signed = msgspec.structs.replace(
         proposed, agent_id=user, summary=f"{purpose_of(opened)} (resolved by {user})"
     )
-    answer = await propose(fleet, parts, opened.conflict, signed)
+    answer = await propose(fleet, writer, opened.conflict, signed)
     return answer, await publish_commit(fleet, opened.conflict, answer)
 
 
-async def propose(fleet: Fleet, parts: WorkerParts, conflict: OpenConflict, proposed: Proposed) -> Answer:
+async def propose(fleet: Fleet, writer: ProposalWriter, conflict: OpenConflict, proposed: Proposed) -> Answer:
     """Write a person's proposal, and wait for what becomes of it.
 
     Raises:
         Unavailable: there is no answer in time.
     """
-    record = parts.writer.of_round(
-        conflict.workspace, conflict.job_id, conflict.task_id, conflict.round, proposed
-    )
-    await parts.writer.append(record)
+    record = writer.of_round(conflict.workspace, conflict.job_id, conflict.task_id, conflict.round, proposed)
+    await writer.append(record)
     if conflict.job_id:
         # The workspace forgets the rounds of a job that has ended. Its job does not.
         answer = await wait_for(partial(_answer_to_job, fleet, conflict), ANSWER_SECONDS)

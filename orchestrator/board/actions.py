@@ -21,7 +21,6 @@ from codeconvoy.orchestrator.board.pages.new_job import job_of_form
 from codeconvoy.orchestrator.board.urls import change_url, conflict_url, job_url, task_url
 from codeconvoy.orchestrator.board.visit import Visit
 from codeconvoy.orchestrator.fleet.client import SOURCE, user_name
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views.decisions import decision_of
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_task
 from codeconvoy.schemas import ids
@@ -129,7 +128,7 @@ async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
     else:
         chosen = partial(take, opened, ours=side == "ours")
     proposed = await asyncio.to_thread(chosen)
-    answer, published = await resolve_as(fleet, WorkerParts.of(fleet, SOURCE), opened, proposed, user_name())
+    answer, published = await resolve_as(fleet, fleet.writer(SOURCE), opened, proposed, user_name())
     conflict = opened.conflict
     if conflict.job_id and answer.kind in (AnswerKind.LANDED, AnswerKind.HELD):
         message = f"Resolved: {answer.reason}." if answer.reason else "Resolved."

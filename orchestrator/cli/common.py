@@ -17,7 +17,7 @@ from redis.exceptions import RedisError
 from rich.cells import cell_len
 from rich.console import Console
 
-from codeconvoy.orchestrator.fleet.connection import check_partitions, connect, written_folders
+from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
@@ -165,7 +165,7 @@ def _printing_outages() -> AbstractContextManager[None]:
     """Print the outages of a local fleet while the context is open."""
     if not uses_local_fleet(settings := load_settings()):
         return nullcontext()
-    return OutageNotes(settings.data, written_folders(settings), print_note).printing()
+    return OutageNotes(settings.data, settings.written_folders, print_note).printing()
 
 
 async def _check_partitions(fleet: Fleet) -> None:

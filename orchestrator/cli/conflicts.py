@@ -25,7 +25,6 @@ from codeconvoy.orchestrator.cli.inspect import SHORT, first_line, when
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views.conflict_sides import (
     Opened,
     Side,
@@ -105,7 +104,7 @@ def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspa
     ```
     """
 
-    async def work(fleet: Fleet, parts: WorkerParts, opened: Opened) -> Opened:
+    async def work(fleet: Fleet, opened: Opened) -> Opened:
         return opened
 
     opened = _with_conflict(conflict, workspace, work)
@@ -169,13 +168,13 @@ def resolve(
     if sum((side is not None, content is not None, bool(merge_tool))) != 1:
         raise BadInput("resolve", "one answer is needed", "Give --take, --file or --merge-tool")
 
-    async def work(fleet: Fleet, parts: WorkerParts, opened: Opened) -> tuple[Answer, str]:
+    async def work(fleet: Fleet, opened: Opened) -> tuple[Answer, str]:
         if side is not None:
             proposed = take(opened, ours=side is Side.OURS)
         else:
             choice = _file_choice(opened, content) if content is not None else _tool_choice(merge_tool)
             proposed = choose(opened, choice, force=force)
-        return await resolve_as(fleet, parts, opened, proposed, user_name())
+        return await resolve_as(fleet, fleet.writer(f"client/{user_name()}"), opened, proposed, user_name())
 
     answer, published = _with_conflict(conflict, workspace, work)
     if output is Output.JSON:
@@ -189,16 +188,13 @@ def resolve(
     raise typer.Exit(0 if answer.kind in (AnswerKind.LANDED, AnswerKind.HELD) else 1)
 
 
-def _with_conflict(
-    wanted: str, workspace: str | None, work: Callable[[Fleet, WorkerParts, Opened], Awaitable[T]]
-) -> T:
+def _with_conflict(wanted: str, workspace: str | None, work: Callable[[Fleet, Opened], Awaitable[T]]) -> T:
     """Find a conflict, read it, and do something with it."""
 
     async def run(fleet: Fleet) -> T:
         found = [one for one in await open_conflicts(fleet) if workspace in (None, one.workspace)]
         chosen = pick(found, wanted)
-        parts = WorkerParts.of(fleet, f"client/{user_name()}")
-        return await work(fleet, parts, await open_up(reader_of(fleet), parts, chosen))
+        return await work(fleet, await open_up(reader_of(fleet), fleet, chosen))
 
     return with_fleet(run, writes=True)
 

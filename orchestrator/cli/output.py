@@ -19,9 +19,7 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.cli.jobs import JobId, find_job
-from codeconvoy.orchestrator.fleet.client import SOURCE
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views.lookup import find_task
 from codeconvoy.orchestrator.views.results import subject_of
 from codeconvoy.schemas.errors import BadInput
@@ -49,7 +47,7 @@ def show_output(
     """
 
     async def work(fleet: Fleet) -> None:
-        records, is_empty = WorkerParts.of(fleet, SOURCE).records, True
+        records, is_empty = fleet.records(), True
         for state in await _select(fleet, job, task):
             for round_ in range(1, state.task.round + 1):
                 if text := await read_output(records, state.task.task_id, round_):

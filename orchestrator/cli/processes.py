@@ -201,7 +201,7 @@ async def _serve(
         registry = CollectorRegistry()
         ProcessCollector(registry=registry)
         PlatformCollector(registry=registry)
-        maker = ComponentMaker(fleet, name, registry, settings.grace_seconds, hurry)
+        maker = ComponentMaker(fleet, name, registry, hurry)
         components = [maker.make(kind, role) for kind, role in wanted]
         await prepare_topics(fleet, [role or kind for kind, role in wanted])
         host = Host(components, fleet.redact)

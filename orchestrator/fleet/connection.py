@@ -7,12 +7,10 @@ directory finds them there, unless CONVOY_KAFKA or CONVOY_REDIS says otherwise.
 import os
 import re
 import socket
-import tempfile
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import msgspec
 
@@ -238,14 +236,7 @@ async def connect(
         topics=topics,
         roles=roles,
         credentials=credentials_of(settings, roles, environment),
-        cache=settings.cache,
-        folders=written_folders(settings),
-        identity=settings.identity,
-        unsandboxed=settings.unsandboxed,
-        own_machine=settings.own_machine,
-        sandbox=settings.sandbox,
-        gate_checks=settings.gate_checks,
-        servers=hosts_of(found.kafka, found.redis),
+        settings=settings.for_workers(found.kafka, found.redis),
         redact=redactor_of(settings, roles, environment, found.redis),
         keep=Keep(settings.keep_prompts_seconds, settings.keep_prompts_megabytes),
     )
@@ -256,15 +247,3 @@ async def connect(
     finally:
         await bus.close()
         await redis.aclose()
-
-
-def written_folders(settings: Settings) -> tuple[Path, ...]:
-    """The folders that a fleet writes to on this machine. Only a local fleet has a data directory."""
-    data = (settings.data.absolute(),) if settings.data.is_dir() else ()
-    return (*data, settings.cache.absolute(), Path(tempfile.gettempdir()))
-
-
-def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:
-    """The hosts of a fleet's servers, by its list of brokers and the URL of its Redis."""
-    brokers = [broker.rpartition("://")[2].rpartition(":")[0].strip("[] ") for broker in kafka.split(",")]
-    return tuple(host for host in (*brokers, urlsplit(redis).hostname or "") if host)

@@ -2,13 +2,14 @@
 
 import time
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
-from codeconvoy.orchestrator.fleet.settings import SandboxSettings
+from codeconvoy.schemas.deprecated.fleet_fields import with_old_fleet_fields
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import SERVICE_ROLES
@@ -16,23 +17,29 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.protocol import Bus, Reader
 from codeconvoy.workers.bus.tracing import OFF, Tracing
-from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
-from codeconvoy.workers.projection.change_feed import ChangeFeed
+from codeconvoy.workers.projection.change_feed import ChangeFeed, ChangeWaiters
 from codeconvoy.workers.projection.contents import Contents, RedisBlobs
 from codeconvoy.workers.projection.job_projector import JOBS
 from codeconvoy.workers.projection.jobs import StoredJobs
-from codeconvoy.workers.projection.projector import WORKSPACES
+from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.projection.protocol import Workspaces
 from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.stored_fields import StoredFields
+from codeconvoy.workers.projection.stored_fields import LogEnds, StoredFields
+from codeconvoy.workers.projection.task_records import TaskRecords
 from codeconvoy.workers.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.redact import BY_SHAPE, Redactor
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.store.partition_state import RedisStore
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+if TYPE_CHECKING:
+    from codeconvoy.workers.git.file_reader import FileReader
 
 STATES_VERSION = 11
-"""Of the folds' rules and of how their states are laid out. A process takes no state of another version:
-it folds its own from the log, in silence. What Redis holds of others can be deleted."""
+"""The version of the folds' rules and of the layout of their states. A process loads no state of another
+version: it folds the log again, without output. The states of other versions can be deleted from Redis."""
 
 
 def now_ms() -> int:
@@ -41,13 +48,14 @@ def now_ms() -> int:
 
 
 def state_name(name: str) -> str:
-    """Under which name the states of a fold are stored."""
+    """Return the name under which the states of a fold are stored."""
     return f"{name}.{STATES_VERSION}"
 
 
-@dataclass(frozen=True, slots=True)
+@with_old_fleet_fields(WorkerSettings)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Fleet:
-    """What every process of a fleet is made of."""
+    """A connected fleet: its settings and clients, and the readers and writers that are built on them."""
 
     bus: Bus
     redis: Redis
@@ -56,51 +64,77 @@ class Fleet:
     topics: Topics
     roles: Mapping[str, Role]
     credentials: Credentials
-    cache: Path
+    settings: WorkerSettings
     now: Callable[[], int] = now_ms
     redact: Redactor = BY_SHAPE
-    """Knows the secrets of this process."""
+    """Redacts the secrets of this process."""
     tracing: Tracing = OFF
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
-    unsandboxed: bool = False
-    """True: tests and agents are run also without a sandbox, or without one of its limits."""
-    servers: tuple[str, ...] = ()
-    """Hosts of the broker and of Redis."""
-    own_machine: bool = False
-    """Workers follow their user's personal settings."""
-    sandbox: SandboxSettings = field(default_factory=SandboxSettings)
-    identity: IdentitySettings = field(default_factory=IdentitySettings)
-    """In whose name git workers commit and sign."""
-    gate_checks: int = 1
-    """Checks that a runner starts side by side for the gate of one workspace."""
-    folders: tuple[Path, ...] = ()
-    """Where the fleet writes on this machine."""
+
+    @property
+    def cache(self) -> Path:
+        """The directory for mirrors of repositories."""
+        return self.settings.cache
 
     def store(self, name: str) -> RedisStore:
-        """Where the fold engine of this name keeps its states."""
+        """Return the store in which the fold of this name keeps its states."""
         return RedisStore(self.redis, self.redis_prefix, state_name(name))
 
     def workspaces(self, reader: Reader | None = None) -> StoredWorkspaces:
-        """Reads workspaces. A reader that is given stays its owner's."""
+        """Return the reader of workspaces. A given `reader` is the caller's to close."""
         log = RecordReader(reader or self.bus.reader(), self.codec, self.topics)
         contents = Contents(log, RedisBlobs(self.redis, self.redis_prefix))
         return StoredWorkspaces(StoredFields(self.store(WORKSPACES)), contents, self.topics.partitions)
 
+    def records(self, reader: Reader | None = None) -> TaskRecords:
+        """Return the reader of proposals, results and drafts. A given `reader` is the caller's to close."""
+        reader, topics = reader or self.bus.reader(), self.topics
+        ends = LogEnds(reader, topics.results, topics.partitions)
+        return TaskRecords(StoredFields(self.store(RESULTS)), ends, RecordReader(reader, self.codec, topics))
+
+    def files(self, workspaces: Workspaces | None = None) -> "FileReader":
+        """Return the reader of the files of snapshots."""
+        # Loading libgit2 would slow down every command that reads no files.
+        from codeconvoy.workers.git.file_reader import FileReader
+
+        return FileReader(workspaces or self.workspaces(), self.cache, self.settings.sandbox.submodule_hosts)
+
+    def writer(
+        self, source: str, workspaces: Workspaces | None = None, waiters: ChangeWaiters | None = None
+    ) -> ProposalWriter:
+        """Open a writer of proposals and results, whose records name `source` as their origin."""
+        return ProposalWriter(
+            workspaces=workspaces or self.workspaces(),
+            producer=self.bus.producer(source),
+            encode=self.codec.encode,
+            topic=self.topics.proposals,
+            results=self.topics.results,
+            jobs=self.topics.jobs,
+            source=source,
+            now=self.now,
+            tracing=self.tracing,
+            waiters=waiters or ChangeWaiters(),
+        )
+
     def jobs(self) -> StoredJobs:
-        """Reads jobs."""
+        """Return the reader of jobs."""
         return StoredJobs(StoredFields(self.store(JOBS)), self.topics.partitions)
 
     def prompts(self) -> RedisPrompts:
-        """Where the conversations with models are kept."""
+        """Return the store of the conversations with models."""
         return RedisPrompts(self.redis, self.redis_prefix, self.keep)
 
+    def kept_prompts(self) -> RedisPrompts | None:
+        """Return the store to add conversations to, or None if this fleet keeps none."""
+        return self.prompts() if self.keep.seconds else None
+
     def all_roles(self) -> tuple[str, ...]:
-        """Every role that can have a queue, sorted."""
+        """Return every role that can have a queue, sorted."""
         return tuple(sorted({*self.roles, *SERVICE_ROLES}))
 
     def change_feed(self) -> ChangeFeed:
-        """Where the projector publishes what has changed."""
+        """Return the channel on which the projector publishes changes."""
         return ChangeFeed(self.redis, self.redis_prefix)
 
     async def prepare(self, names: Collection[str] | None = None) -> None:
@@ -127,7 +161,7 @@ class Fleet:
 
 
 def wrong_partitions(topics: Topics, counts: Mapping[str, int]) -> BadInput | None:
-    """What to tell where a topic has another partition count than the settings say."""
+    """Return the error to raise if a topic has another partition count than the settings say."""
     # Users' clients may have created these before the first process of the fleet. No history depends on them.
     any_count = {topics.submissions, topics.submission_answers}
     for name, count in counts.items():

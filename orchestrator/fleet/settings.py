@@ -1,15 +1,16 @@
 """The settings, from environment variables CONVOY_….
 
-Only the entry point reads it, and passes on what others need. Secrets never show in a repr, a
-message or a traceback of ours.
+Only the entry point reads them; workers get theirs from `Settings.for_workers`. Secrets never show in a repr,
+a message or a traceback.
 """
 
 import os
 import re
+import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Literal
+from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, SecretStr, ValidationError
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
@@ -22,6 +23,7 @@ from codeconvoy.schemas.topics import DEFAULT_PARTITIONS, DEFAULT_PREFIX
 from codeconvoy.workers.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_store import KEEP_MEGABYTES, KEEP_SECONDS
+from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
 from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
 from codeconvoy.workers.toolchains.mirrors import WebOrigin
 from codeconvoy.workers.toolchains.shared_files import split_entry
@@ -41,6 +43,12 @@ def find_data() -> Path:
     here = Path.cwd()
     root = next((one for one in (here, *here.parents) if os.path.exists(one / ".git")), here)
     return Path(DATA_NAME) if root == here else root / DATA_NAME
+
+
+def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:
+    """Return the hosts of a fleet's servers, by its list of brokers and the URL of its Redis."""
+    brokers = [broker.rpartition("://")[2].rpartition(":")[0].strip("[] ") for broker in kafka.split(",")]
+    return tuple(host for host in (*brokers, urlsplit(redis).hostname or "") if host)
 
 
 def _vendor(name: str) -> AliasChoices:
@@ -102,20 +110,6 @@ _SharedFile = Annotated[str, AfterValidator(_check_shared_file)]
 _Variable = Annotated[str, Field(pattern=r"\A[A-Za-z_]\w*(=.*)?\z")]
 _Host = Annotated[str, AfterValidator(_check_host)]
 _Url = Annotated[str, AfterValidator(_check_url)]
-
-
-@dataclass(frozen=True, slots=True, repr=False)
-class SandboxSettings:
-    """The settings that add to what sandboxes see and keep. See the fields of `Settings`."""
-
-    paths: tuple[str, ...] = ()
-    variables: tuple[str, ...] = ()
-    mirrors: tuple[str, ...] = ()
-    prepared_megabytes: int = PREPARED_MEGABYTES
-    submodule_hosts: tuple[str, ...] = ()
-    overlay_files: int = OVERLAY_FILES
-    files: tuple[str, ...] = ()
-    agent_downloads: bool = True
 
 
 class Settings(BaseSettings):
@@ -215,25 +209,49 @@ class Settings(BaseSettings):
     grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS
     """How long a worker lets its running agents finish after SIGTERM, before it hands over the rest."""
 
+    def for_workers(self, kafka: str = "", redis: str = "") -> WorkerSettings:
+        """Return the settings that workers get. `kafka` and `redis` replace the addresses that are set."""
+        return WorkerSettings(
+            cache=self.cache,
+            folders=self.written_folders,
+            servers=hosts_of(kafka or self.kafka, redis or self.redis),
+            unsandboxed=self.unsandboxed,
+            own_machine=self.own_machine,
+            sandbox=self.sandbox,
+            identity=self.identity,
+            gate_checks=self.gate_checks,
+            grace_seconds=self.grace_seconds,
+        )
+
+    @property
+    def written_folders(self) -> tuple[Path, ...]:
+        """The folders that a fleet writes to on this machine. Only a local fleet has a data directory."""
+        data = (self.data.absolute(),) if self.data.is_dir() else ()
+        return (*data, self.cache.absolute(), Path(tempfile.gettempdir()))
+
     @property
     def identity(self) -> IdentitySettings:
-        """In whose name git workers commit and sign."""
+        """The name and key with which git workers commit and sign."""
         return IdentitySettings(
-            self.git_name, self.git_email, self.git_signing_key, self.git_signing_format, self.own_machine
+            name=self.git_name,
+            email=self.git_email,
+            signing_key=self.git_signing_key,
+            signing_format=self.git_signing_format,
+            follows_user=self.own_machine,
         )
 
     @property
     def sandbox(self) -> SandboxSettings:
         """The settings for sandboxes."""
         return SandboxSettings(
-            self.sandbox_paths,
-            self.sandbox_variables,
-            self.sandbox_mirrors,
-            self.prepared_megabytes,
-            self.submodule_hosts,
-            self.overlay_files,
-            self.sandbox_files,
-            self.agent_downloads,
+            paths=self.sandbox_paths,
+            variables=self.sandbox_variables,
+            mirrors=self.sandbox_mirrors,
+            prepared_megabytes=self.prepared_megabytes,
+            submodule_hosts=self.submodule_hosts,
+            overlay_files=self.overlay_files,
+            files=self.sandbox_files,
+            agent_downloads=self.agent_downloads,
         )
 
     @property

@@ -18,7 +18,6 @@ from codeconvoy.orchestrator.fleet.connection import (
     connection_file,
     find_redactor,
     kafka_settings,
-    written_folders,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
@@ -179,7 +178,7 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
         embedded=chosen.embedded,
     )
     services = {KAFKA: chosen.service, REDIS: redis.service}
-    stack.enter_context(keeping(services, settings.data, written_folders(settings), say))
+    stack.enter_context(keeping(services, settings.data, settings.written_folders, say))
     stack.enter_context(connection_file(settings.data, connection))
     return connection
 

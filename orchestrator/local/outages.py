@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, read_connection, written_folders
+from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, read_connection
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.workers.disk_space import find_full_disk
@@ -72,7 +72,7 @@ def is_disturbed(settings: Settings) -> bool:
     """Whether the fleet is a local one that waits for a service or for disk space."""
     if not uses_local_fleet(settings):
         return False
-    return any(read_outages(settings.data).values()) or find_full_disk(written_folders(settings)) is not None
+    return any(read_outages(settings.data).values()) or find_full_disk(settings.written_folders) is not None
 
 
 class OutageNotes:

@@ -23,7 +23,6 @@ from codeconvoy.orchestrator.fleet.connection import (
     redactor_of,
     roles_of,
 )
-from codeconvoy.orchestrator.fleet.sandboxes import toolchains_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.operations.broker_health import look_at_broker
 from codeconvoy.orchestrator.operations.findings import Finding, Grade, bad, good
@@ -33,6 +32,7 @@ from codeconvoy.orchestrator.operations.sandbox_view import describe_view
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.roles.factory import check_role
+from codeconvoy.workers.roles.sandboxes import toolchains_of
 from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
 GIT_AT_LEAST = (2, 31)

@@ -9,7 +9,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
@@ -19,8 +19,6 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.queues import Queues
-from codeconvoy.orchestrator.fleet.task_handlers import agent_handler, service_handler
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS, WORKER
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
@@ -36,7 +34,7 @@ from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.crash_counts import RedisAttempts
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Observer
 from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.engine.handler import GRACE_SECONDS, Handler, PoolLimits
+from codeconvoy.workers.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.engine.health import Health
 from codeconvoy.workers.engine.leases import RedisLeases
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
@@ -55,6 +53,7 @@ from codeconvoy.workers.projection.projector import (
 )
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.roles.factory import check_role
+from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.start_check import check_models
 
 SERVICE_SLOTS: Mapping[str, int] = {GIT_ROLE: 4, MERGE_ROLE: 32, RUNNER_ROLE: 4}
@@ -100,11 +99,10 @@ class ComponentMaker:
         fleet: Fleet,
         instance: str,
         registry: CollectorRegistry,
-        grace_seconds: float = GRACE_SECONDS,
         hurry: asyncio.Event | None = None,
     ) -> None:
-        """Workers that stop give their running tasks `grace_seconds`, or only a few once `hurry` is set."""
-        self._grace_seconds, self._hurry = grace_seconds, hurry
+        """Workers that stop give their running tasks the grace period, or only a few once `hurry` is set."""
+        self._hurry = hurry
         self._fleet, self._instance, self._registry = fleet, instance, registry
         self._families = Families(registry)
         self._waiters = ChangeWaiters()
@@ -175,11 +173,10 @@ class ComponentMaker:
         chain, pause = self._chain(agent_id), Pause()
 
         def handler() -> Handler:
-            parts = WorkerParts.of(fleet, agent_id, self._waiters)
-            parts = replace(parts, is_broker_away=lambda: health.is_broker_away)
+            handlers = Handlers(fleet, agent_id, self._waiters, lambda: health.is_broker_away)
             if declared is None:
-                return service_handler(parts, role)
-            return agent_handler(parts, declared, fleet.credentials, chain, pause)
+                return handlers.for_service(role)
+            return handlers.for_agent(declared, chain, pause)
 
         slots = declared.concurrency if declared is not None else SERVICE_SLOTS[role]
         pool = self._pool(role, handler, slots, health, pause)
@@ -196,7 +193,7 @@ class ComponentMaker:
             fleet.tracing,
             JobBudgetLog(fleet.bus, fleet.codec, fleet.topics, fleet.jobs(), fleet.now, agent_id),
             fleet.redact,
-            fleet.prompts() if fleet.keep.seconds else None,
+            fleet.kept_prompts(),
             fleet.now,
         )
 
@@ -206,9 +203,9 @@ class ComponentMaker:
         fleet, context = self._fleet, self._context(role, f"worker.{role}", health)
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
         leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
-        topic, grace = fleet.topics.tasks(role), self._grace_seconds
+        topic, grace = fleet.topics.tasks(role), fleet.settings.grace_seconds
         # On its user's own machine the whole fleet stops, and that user waits for it.
-        pause_seconds = 0.0 if fleet.own_machine else min(grace, MAX_PAUSE_SECONDS)
+        pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
         limits = PoolLimits(slots=slots, grace_seconds=grace, pause_seconds=pause_seconds)
 
         def make() -> PoolEngine:

@@ -1,9 +1,8 @@
 """Runs commands without a fleet, in the sandbox that a worker with the same settings would give them."""
 
-from codeconvoy.orchestrator.fleet.connection import hosts_of
-from codeconvoy.orchestrator.fleet.sandboxes import preparations_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, read_commit
+from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 
@@ -15,8 +14,4 @@ def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
 
 def local_commands(settings: Settings, directory: str, log: CommandLog) -> SnapshotCommands:
     """Return the runner of commands. It shares the results of `prepare` with the workers of this machine."""
-    refused = hosts_of(settings.kafka, settings.redis)
-    preparations = preparations_of(
-        settings.sandbox, settings.cache, refused, unsandboxed=settings.unsandboxed
-    )
-    return SnapshotCommands(preparations, directory=directory, log=log)
+    return SnapshotCommands(preparations_of(settings.for_workers()), directory=directory, log=log)

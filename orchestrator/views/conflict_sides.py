@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from difflib import unified_diff
 from enum import StrEnum
 
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views.conflicts import OpenConflict
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
@@ -35,20 +35,20 @@ class Opened:
     """What a merge task takes of git's merge; the rest clashes."""
 
 
-async def open_up(log: LogReader, parts: WorkerParts, conflict: OpenConflict) -> Opened:
+async def open_up(log: LogReader, fleet: Fleet, conflict: OpenConflict) -> Opened:
     """Read a conflict, and merge what git can.
 
     Raises:
         Unavailable: its proposal is not on the log any more.
     """
     if conflict.proposal >= 0:
-        record = await parts.records.proposal(conflict.workspace, conflict.proposal)
+        record = await fleet.records().proposal(conflict.workspace, conflict.proposal)
     else:
         record = await _latest_proposal(log, conflict)
     if record is None or not isinstance(record.payload, Proposed):
         raise Unavailable("log", f"the proposal of task {conflict.task_id} is gone", "Do the task again")
     proposed = record.payload
-    sides = await read_sides(parts.files, conflict.workspace, proposed)
+    sides = await read_sides(fleet.files(), conflict.workspace, proposed)
     return Opened(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
 
 

@@ -3,9 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskState
@@ -44,13 +42,13 @@ async def patch_of(fleet: Fleet, task: Task) -> Patch:
 
 async def reviewed_patch(fleet: Fleet, state: TaskState) -> Patch:
     """Return the change that a reviewer or an arbiter votes on."""
-    parts, task, work = WorkerParts.of(fleet, _client()), state.task, state.task.work
+    files, task, work = fleet.files(), state.task, state.task.work
     assert isinstance(work, ReviewWork), "only a review has one"
     if work.held is None:
-        change = await change_of_file(parts.files, task, work.since, state.change or task.after)
+        change = await change_of_file(files, task, work.since, state.change or task.after)
         return Patch(change.diff.encode(), {})
-    proposed = await HeldProposals(parts.files, parts.records).read(task.workspace, work.held)
-    return Patch(await diff_of(parts.files, task.workspace, proposed), {})
+    proposed = await HeldProposals(files, fleet.records()).read(task.workspace, work.held)
+    return Patch(await diff_of(files, task.workspace, proposed), {})
 
 
 async def draft_of(fleet: Fleet, task: Task) -> Proposed:
@@ -82,7 +80,7 @@ async def read_draft(fleet: Fleet, task: Task) -> tuple[Proposed, Sequence[LeftO
     Raises:
         BadInput: the task has no draft.
     """
-    stored = await latest_draft(WorkerParts.of(fleet, _client()).records, task)
+    stored = await latest_draft(fleet.records(), task)
     draft = stored.proposal.payload if stored is not None else None
     if stored is None or not isinstance(draft, Proposed):
         remedy = "Only coding agents leave drafts, when they end. They are kept for a month"
@@ -123,7 +121,3 @@ def conflicted_paths(draft: Proposed) -> list[str]:
 def rescue_id(task: Task) -> str:
     """Return the task id under which a person proposes the draft of a task."""
     return ids.derived("rescue", task.task_id, task.round)
-
-
-def _client() -> str:
-    return f"client/{user_name()}"

@@ -22,6 +22,7 @@ from codeconvoy.workers.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.engine.health import Health
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.engine.pool_engine import PoolEngine
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from tests.bench.ground import Ground, run_until_terminated
 from tests.bench.load import PARTITIONS
 from tests.bench.stub_agents import installed
@@ -43,7 +44,7 @@ async def fleet_on(kafka: str, redis_url: str, topics: Topics) -> AsyncIterator[
             topics=topics,
             roles={},
             credentials={},
-            cache=Path("unused"),
+            settings=WorkerSettings(cache=Path("unused")),
         )
     finally:
         await bus.close()

@@ -37,6 +37,7 @@ from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.projector import WORKSPACES
 from codeconvoy.workers.projection.workspace_fields import file_field, head_field, head_in
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from tests.support.waits import WAIT_SECONDS
 from tests.support.workspaces import edit, proposed, record
 
@@ -52,7 +53,16 @@ def run(redis_url: str, prefix: str, tmp_path: Path) -> Callable[[Callable[[Flee
     def do(test: Callable[[Fleet], Awaitable[None]]) -> None:
         async def body() -> None:
             bus, redis, topics = MemoryBus(), open_redis(redis_url), Topics(prefix, PARTITIONS)
-            fleet = Fleet(bus, redis, prefix, CODEC, topics, {}, {}, tmp_path)
+            fleet = Fleet(
+                bus=bus,
+                redis=redis,
+                redis_prefix=prefix,
+                codec=CODEC,
+                topics=topics,
+                roles={},
+                credentials={},
+                settings=WorkerSettings(cache=tmp_path),
+            )
             try:
                 await fleet.prepare()
                 async with asyncio.timeout(WAIT_SECONDS):

@@ -8,13 +8,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 from prometheus_client import CollectorRegistry
-from redis.asyncio import Redis
 
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS, Submissions
@@ -23,7 +21,7 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobFinished
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.bus.protocol import Outgoing, Reader, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits
@@ -31,11 +29,11 @@ from codeconvoy.workers.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.projection.contents import Contents
 from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.projection.jobs import StoredJobs
 from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES, ResultIndex, WorkspaceProjector
 from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.stored_fields import LogEnds, StoredFields
-from codeconvoy.workers.projection.task_records import TaskRecords
+from codeconvoy.workers.projection.stored_fields import StoredFields
+from codeconvoy.workers.roles.handlers import Handlers
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
@@ -48,6 +46,7 @@ from tests.simulation.process import SimProcess
 from tests.simulation.readers import Shown, SimBlobs, SimWorkspaces
 from tests.simulation.stubs import Branch, StubAgent, StubGit, StubRunner
 from tests.simulation.world import CODEC, Engine, Engines, World
+from tests.support.offline_fleet import OfflineFleet
 
 PROJECTOR = "projector"
 NO_CACHE = Path("no mirrors")
@@ -163,49 +162,39 @@ class SimFleet(World):
         return self.pool(process, self._handler(process), limits)
 
     def _handler(self, process: SimProcess) -> Handler:
-        parts = self._parts(process)
-        return parts.handler(self._executor(process, parts))
+        def workspaces(reader: Reader) -> SimWorkspaces:
+            log = RecordReader(reader, CODEC, self.topics)
+            contents = Contents(log, SimBlobs(process, self._cached, self.random))
+            fields = StoredFields(process.store(self.stores[WORKSPACES]))
+            return SimWorkspaces(fields, contents, self.topics.partitions, self.shown, self.blobs)
 
-    def _parts(self, process: SimProcess) -> WorkerParts:
-        reader, topics = process.bus.reader(), self.topics
-        log = RecordReader(reader, CODEC, topics)
-        cache = SimBlobs(process, self._cached, self.random)
-        fields = {
-            name: StoredFields(process.store(self.stores[name])) for name in (WORKSPACES, RESULTS, JOBS)
-        }
-        return WorkerParts(
-            agent_id=process.instance,
+        fleet = OfflineFleet(
+            bus=process.bus,
             codec=CODEC,
-            topics=topics,
-            workspaces=SimWorkspaces(
-                fields[WORKSPACES], Contents(log, cache), topics.partitions, self.shown, self.blobs
-            ),
-            records=TaskRecords(fields[RESULTS], LogEnds(reader, topics.results, topics.partitions), log),
-            jobs=StoredJobs(fields[JOBS], topics.partitions),
-            producer=process.bus.producer(process.instance),
-            reader=reader,
-            redis=cast(Redis, None),
-            redis_prefix="",
-            cache=NO_CACHE,
+            topics=self.topics,
+            settings=WorkerSettings(cache=NO_CACHE),
             now=self.now,
-            waiters=self._feed.of(process),
+            store_of=lambda name: process.store(self.stores[name]),
+            workspaces_on=workspaces,
         )
+        handlers = Handlers(fleet, process.instance, self._feed.of(process))
+        return handlers.for_executor(self._executor(process, handlers))
 
-    def _executor(self, process: SimProcess, parts: WorkerParts) -> Executor:
+    def _executor(self, process: SimProcess, handlers: Handlers) -> Executor:
         match process.kind:
             case "git":
-                access = WorkspaceAccess(parts.workspaces, parts.writer, NO_CACHE)
+                access = WorkspaceAccess(handlers.workspaces, handlers.writer, NO_CACHE)
                 return StubGit(access, self.plan.repository, self.branch)
             case "merge":
-                return MergeTasks(parts.files, parts.records)
+                return MergeTasks(handlers.files, handlers.records)
             case "runner":
-                return StubRunner(parts.workspaces, self.random)
+                return StubRunner(handlers.workspaces, self.random)
         role = self.roles[process.kind]
         agent = StubAgent(role.kind, role.name, self.random, self.plan.moods)
         if role.kind is RoleKind.MERGE:
-            return MergeTasks(parts.files, parts.records, agent)
-        contexts = ContextReader(parts.files, parts.records)
-        return AgentTasks(role, agent, contexts, self._moved, process.instance, parts.waiters)
+            return MergeTasks(handlers.files, handlers.records, agent)
+        contexts = ContextReader(handlers.files, handlers.records)
+        return AgentTasks(role, agent, contexts, self._moved, process.instance, handlers.writer.waiters)
 
 
 def _cancelled(job_id: str) -> bytes:

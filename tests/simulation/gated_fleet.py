@@ -11,7 +11,6 @@ from random import Random
 
 import msgspec
 
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckOutcome
@@ -24,6 +23,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.git.contents import changed_since
 from codeconvoy.workers.projection.protocol import Workspaces
+from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.tasks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.gate.gate import Gate
@@ -124,16 +124,16 @@ class GatedFleet(SimFleet):
             )
             await self.write(producer, [Outgoing(self.topics.proposals, WORKSPACE, CODEC.encode(record))])
 
-    def _executor(self, process: SimProcess, parts: WorkerParts) -> Executor:
+    def _executor(self, process: SimProcess, handlers: Handlers) -> Executor:
         if process.kind in self.plan.editors:
             paths = (*self.plan.repository["r0"], *NEW_FILES, "sub", "NEW.txt")
-            return StubCoder(parts.workspaces, self.random, paths)
-        executor = super()._executor(process, parts)
+            return StubCoder(handlers.workspaces, self.random, paths)
+        executor = super()._executor(process, handlers)
         if process.kind != "runner":
             return executor
-        checks = RecordedChecks(StubChecker(self, parts.workspaces), parts.writer)
-        gate = Gate(parts.files, parts.records, checks, self.random.choice((1, 1, 3)))
-        return GateTasks(gate, parts.workspaces, executor)
+        checks = RecordedChecks(StubChecker(self, handlers.workspaces), handlers.writer)
+        gate = Gate(handlers.files, handlers.records, checks, self.random.choice((1, 1, 3)))
+        return GateTasks(gate, handlers.workspaces, executor)
 
 
 @dataclass(frozen=True, slots=True)

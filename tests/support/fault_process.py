@@ -20,12 +20,12 @@ from threading import get_ident
 from typing import Any
 from unittest.mock import patch
 
-from codeconvoy.orchestrator.fleet import task_handlers
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.workers.agents.contract import Agent, Answer, Context
 from codeconvoy.workers.bus.kafka.consumer import KafkaConsumer
 from codeconvoy.workers.bus.kafka.producer import KafkaProducer
 from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.roles import handlers
 from codeconvoy.workers.roles.factory import make_agent
 from codeconvoy.workers.store.partition_state import RedisStore
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -204,7 +204,7 @@ def run_trapped(directory: Path) -> None:
     # A fold has come as far as its state says, a worker as far as its offsets.
     store: type[KafkaConsumer | RedisStore] = KafkaConsumer if is_worker else RedisStore
     with (
-        patch.object(task_handlers, "make_agent", make),
+        patch.object(handlers, "make_agent", make),
         patch.object(ProposalWriter, "store", storing(trap)),
         patch.object(KafkaProducer, "write", writing(trap)),
         patch.object(store, "commit", committing(trap, store.commit)),

@@ -7,14 +7,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 from prometheus_client import CollectorRegistry
-from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import now_ms
-from codeconvoy.orchestrator.fleet.task_handlers import service_handler
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas import ids
@@ -43,22 +40,23 @@ from codeconvoy.workers.projection.contents import Contents
 from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
 from codeconvoy.workers.projection.jobs import StoredJobs
 from codeconvoy.workers.projection.projector import (
-    RESULTS,
     WORKSPACES,
     ChangePublisher,
     ResultIndex,
     WorkspaceProjector,
 )
 from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.stored_fields import LogEnds, StoredFields
-from codeconvoy.workers.projection.task_records import TaskRecords
+from codeconvoy.workers.projection.stored_fields import StoredFields
 from codeconvoy.workers.projection.workspaces import StoredWorkspaces
+from codeconvoy.workers.roles.handlers import Handlers
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.store.partition_state import MemoryStore
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.memory_blobs import MemoryBlobs
+from tests.support.offline_fleet import OfflineFleet
 from tests.support.waits import WAIT_SECONDS
 
 CODEC = Codec.create()
@@ -182,42 +180,43 @@ class MemoryFleet:
     async def _tell(self, fields: Sequence[str]) -> None:
         self.waiters.notify(fields)
 
-    def worker_parts(self, agent_id: str) -> WorkerParts:
-        bus = self.bus.another()
-        reader = bus.reader()
-        ends = LogEnds(reader, self.topics.results, self.topics.partitions)
-        return WorkerParts(
-            agent_id=agent_id,
+    def connect(self) -> OfflineFleet:
+        """The fleet as one more process sees it."""
+        return OfflineFleet(
+            bus=self.bus.another(),
             codec=CODEC,
             topics=self.topics,
-            workspaces=self.workspaces(),
-            records=TaskRecords(
-                StoredFields(self.store(RESULTS)), ends, RecordReader(reader, CODEC, self.topics)
-            ),
-            jobs=self.jobs(),
-            producer=bus.producer(agent_id),
-            reader=reader,
-            redis=cast(Redis, None),
-            redis_prefix="",
-            cache=self.cache,
-            now=now_ms,
+            settings=WorkerSettings(cache=self.cache),
             tracing=self.tracing,
-            waiters=self.waiters,
+            store_of=self.store,
+            workspaces_on=lambda reader: self.workspaces(),
         )
+
+    def records(self):
+        return self.connect().records()
+
+    def files(self):
+        return self.connect().files()
+
+    def writer(self, source):
+        return self.connect().writer(source, waiters=self.waiters)
+
+    def handlers(self, agent_id: str) -> Handlers:
+        return Handlers(self.connect(), agent_id, self.waiters)
 
     def _handler(self, role: str) -> TaskHandler:
         agent_id = f"{role}/1"
-        parts = self.worker_parts(agent_id)
+        handlers = self.handlers(agent_id)
         if role not in self.agents:
-            return service_handler(parts, role)
+            return handlers.for_service(role)
         declared, agent = self.roles[role], _Agent(self.agents[role])
         if declared.kind is RoleKind.MERGE:
-            return parts.handler(MergeTasks(parts.files, parts.records, agent))
-        contexts = ContextReader(parts.files, parts.records)
+            return handlers.for_executor(MergeTasks(handlers.files, handlers.records, agent))
+        contexts = ContextReader(handlers.files, handlers.records)
         tasks = AgentTasks(
-            declared, agent, contexts, self.moved, agent_id, self.waiters, tracing=parts.tracing
+            declared, agent, contexts, self.moved, agent_id, self.waiters, tracing=self.tracing
         )
-        return parts.handler(tasks)
+        return handlers.for_executor(tasks)
 
     def _pool(self, role: str) -> PoolEngine:
         limits = PoolLimits(poll_seconds=TURN_SECONDS, beat_seconds=TURN_SECONDS, retry_seconds=TURN_SECONDS)

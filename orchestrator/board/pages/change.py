@@ -4,8 +4,6 @@ from collections.abc import Sequence
 
 from codeconvoy.orchestrator.board.diffs import FileDiff, ShownDiff, fold_diffs, split_diff
 from codeconvoy.orchestrator.board.visit import NotFound, PageView, Visit
-from codeconvoy.orchestrator.fleet.client import SOURCE
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.history.changes import diff_of_change
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.proposals import Proposed
@@ -21,7 +19,7 @@ async def show(visit: Visit) -> PageView:
     (change,) = found
 
     async def read_usage() -> Usage | None:
-        record = await WorkerParts.of(fleet, SOURCE).records.proposal(workspace, change.offset)
+        record = await fleet.records().proposal(workspace, change.offset)
         return record.payload.usage if record is not None and isinstance(record.payload, Proposed) else None
 
     job = await fleet.jobs().job(change.job_id) if change.job_id else None
@@ -40,7 +38,7 @@ async def read_diff(visit: Visit, workspace: str, change: Change) -> Sequence[Fi
     """Return the diff of a change."""
 
     async def read() -> Sequence[FileDiff]:
-        return split_diff(await diff_of_change(WorkerParts.of(visit.fleet, SOURCE).files, workspace, change))
+        return split_diff(await diff_of_change(visit.fleet.files(), workspace, change))
 
     return await visit.from_log(("diff", workspace, change.number), change.offset, read)
 

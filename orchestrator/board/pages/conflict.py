@@ -10,9 +10,7 @@ from codeconvoy.orchestrator.board.forms import Form
 from codeconvoy.orchestrator.board.pages.change import shown_diffs
 from codeconvoy.orchestrator.board.text import displayed
 from codeconvoy.orchestrator.board.visit import NotFound, PageView, Visit
-from codeconvoy.orchestrator.fleet.client import SOURCE
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views.conflict_sides import (
     Opened,
     Side,
@@ -81,7 +79,7 @@ async def find_conflict(visit: Visit) -> Opened:
         if (conflict.workspace, conflict.task_id) == (workspace, task_id):
             view = await fleet.workspaces().view(workspace)
             log = reader_of(fleet)
-            read = partial(open_up, log, WorkerParts.of(fleet, SOURCE), conflict)
+            read = partial(open_up, log, fleet, conflict)
             return await visit.from_log(("conflict", task_id), (conflict, view and view.changes), read)
     raise NotFound("conflict", "it does not wait for a person", "It may be resolved already")
 

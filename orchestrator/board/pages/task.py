@@ -9,8 +9,6 @@ from codeconvoy.orchestrator.board.pages.lanes import read_lane, read_sources
 from codeconvoy.orchestrator.board.pages.needs import can_rescue, is_rescued
 from codeconvoy.orchestrator.board.text import task_title, terminal_text
 from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.fleet.client import SOURCE
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.history.conversations import turns_of
 from codeconvoy.orchestrator.views.conflicts import waits
 from codeconvoy.orchestrator.views.decisions import open_decisions, votes_on
@@ -151,7 +149,7 @@ async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
 
 async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, str, bool]]:
     """Return the round, the end of its output, and whether there is more."""
-    records, found = WorkerParts.of(visit.fleet, SOURCE).records, []
+    records, found = visit.fleet.records(), []
     for round_ in range(task.round, 0, -1):
         if text := visit.fleet.redact(terminal_text(await read_output(records, task.task_id, round_))):
             found.append((round_, last_lines(text, MAX_OUTPUT_CHARS), len(text) > MAX_OUTPUT_CHARS))

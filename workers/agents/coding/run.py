@@ -52,7 +52,7 @@ class Objection:
     """If the agent does not correct it in this round, no further round is paid for."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class AgentRun:
     """One coding agent with its sandbox, checkout and conversation."""
 

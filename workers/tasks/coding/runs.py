@@ -24,7 +24,7 @@ from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.llm.prompt_store import RedisPrompts
+from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
@@ -46,7 +46,7 @@ HOOKS_SHARE = 6
 """A run of the hooks may take the task's time divided by this."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Tools:
     """The services that all tasks of a coding agent's role share."""
 
@@ -142,28 +142,38 @@ class AgentRuns:
             await stack.enter_async_context(servers.restarting())
             for name in variables.keys() & {"no_proxy", "NO_PROXY"}:  # services are on the loopback, too
                 variables[name] = ",".join((variables[name], *task.services))
-            run = AgentRun(
-                program,
-                task,
-                sandbox,
-                checkout,
-                calls,
-                tools.activities,
-                url,
-                {**variables, **personal},
-                conflicts,
-                begun.is_again,
+            yield AgentRun(
+                program=program,
+                task=task,
+                sandbox=sandbox,
+                checkout=checkout,
+                calls=calls,
+                activities=tools.activities,
+                url=url,
+                variables={**variables, **personal},
+                conflicts=conflicts,
+                is_repeated=begun.is_again,
+                inbox=self._inbox(),
+                record=await self._start_transcript(stack),
                 refusals=Refusals(forwarding.failures),
                 folders=tools.folders,
             )
-            if tools.jobs is not None and isinstance(task.work, EditWork):
-                run.inbox = Inbox(task.messages, partial(tools.jobs.messages, task.job_id, task.task_id))
-            if tools.transcripts is not None:
-                store = partial(tools.transcripts.add_to_transcript, task.workspace, task.task_id)
-                transcript = Transcript(store, task.round, tools.writer.now, tools.redact)
-                await stack.enter_async_context(transcript.recording())
-                run.record = transcript.add
-            yield run
+
+    def _inbox(self) -> Inbox:
+        jobs, task = self.tools.jobs, self.task
+        if jobs is None or not isinstance(task.work, EditWork):
+            return Inbox()
+        return Inbox(task.messages, partial(jobs.messages, task.job_id, task.task_id))
+
+    async def _start_transcript(self, stack: AsyncExitStack) -> Callable[[EntryKind, str], None]:
+        """Return the function that adds a text to the transcript, which is stored until `stack` closes."""
+        tools, task = self.tools, self.task
+        if tools.transcripts is None:
+            return lambda kind, text: None
+        store = partial(tools.transcripts.add_to_transcript, task.workspace, task.task_id)
+        transcript = Transcript(store, task.round, tools.writer.now, tools.redact)
+        await stack.enter_async_context(transcript.recording())
+        return transcript.add
 
     async def _start_services(self, sandbox: Sandbox, tree: SnapshotTree, has_edits: bool) -> SandboxServices:
         """Start the job's services. A draft may have broken one, and then its agent has to repair it."""

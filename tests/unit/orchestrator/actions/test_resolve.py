@@ -14,7 +14,6 @@ from codeconvoy.orchestrator.actions.resolve import choose, take
 from codeconvoy.orchestrator.cli.conflicts import files_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.fleet.worker_parts import WorkerParts
 from codeconvoy.orchestrator.views import conflicts
 from codeconvoy.orchestrator.views.conflict_sides import (
     Opened,
@@ -55,14 +54,10 @@ def spec_of(repo: Path, *roles: str) -> JobSpec:
     )
 
 
-def parts_of(fleet: Fleet) -> WorkerParts:
-    return cast(MemoryFleet, fleet).worker_parts("client/me")
-
-
 async def opened(fleet: Fleet, wanted: str) -> Opened:
     log = LogReader(fleet.bus.reader(), CODEC, fleet.topics)
     chosen = pick(await open_conflicts(fleet), wanted)
-    return await open_up(log, parts_of(fleet), chosen)
+    return await open_up(log, fleet, chosen)
 
 
 def in_conflict(tmp_path: Path, then: Callable[[Fleet, Opened], Awaitable[None]]) -> dict[str, bytes]:
@@ -109,7 +104,7 @@ def test_a_side_is_taken_where_both_clash_and_git_merges_the_rest(
         [clash] = found.merged.clashes
         assert clash.path == "a.py" and clash.sides is not None
         proposal = take(found, ours=ours)
-        answer = await resolve.propose(fleet, parts_of(fleet), found.conflict, proposal)
+        answer = await resolve.propose(fleet, fleet.writer("client/me"), found.conflict, proposal)
         assert answer.kind is AnswerKind.LANDED
 
     assert in_conflict(tmp_path, then)["a.py"] == line + b"\n\n\n\ny = 3\n"
@@ -122,7 +117,7 @@ def test_a_content_is_checked_and_lands(tmp_path: Path) -> None:
                 choose(found, lambda _, wrong=wrong: wrong)  # type: ignore[misc]
         assert choose(found, lambda _: b"x = (\n", force=True).edits
         proposal = choose(found, lambda _: b"x = 4\n")
-        answer = await resolve.propose(fleet, parts_of(fleet), found.conflict, proposal)
+        answer = await resolve.propose(fleet, fleet.writer("client/me"), found.conflict, proposal)
         assert answer.kind is AnswerKind.LANDED
 
     assert in_conflict(tmp_path, then)["a.py"] == b"x = 4\n"
@@ -143,8 +138,7 @@ def test_a_commit_that_conflicts_is_taken_in_by_a_person(tmp_path: Path) -> None
             assert waiting.job_id == "" and "a.py" in waiting.reason
             found = await opened(fleet, waiting.task_id[:8])
             proposal = take(found, ours=False)
-            parts = parts_of(fleet)
-            answer = await resolve.propose(fleet, parts, found.conflict, proposal)
+            answer = await resolve.propose(fleet, fleet.writer("client/me"), found.conflict, proposal)
             assert answer.kind is AnswerKind.LANDED
             assert not await open_conflicts(fleet)
             assert await resolve.publish_commit(fleet, found.conflict, answer) == "published on out"
@@ -165,7 +159,7 @@ def test_a_conflict_of_a_coding_agent_is_named_by_the_files_that_it_has_edited(
     async def then(fleet: Fleet, found: Opened) -> None:
         assert files_of(found.conflict) == "a.py"
         proposal = take(found, ours=False)
-        await resolve.propose(fleet, parts_of(fleet), found.conflict, proposal)
+        await resolve.propose(fleet, fleet.writer("client/me"), found.conflict, proposal)
 
     assert in_conflict(tmp_path, then)["a.py"] == b"x = 3\n\n\n\ny = 3\n"
 

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.retry import plan_retry
 from codeconvoy.orchestrator.actions.submit import _as_json
-from codeconvoy.orchestrator.fleet.task_handlers import service_handler
 from codeconvoy.orchestrator.service.submissions import read_job
 from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.schemas.errors import BadInput
@@ -138,7 +137,7 @@ def test_a_repeated_publishing_task_does_not_restore_a_branch_deleted_after_the_
             job = await project.cancelled()
             git(project.repo, "branch", "-D", "out")
             (task,) = (one.task for one in job.tasks.values() if isinstance(one.task.work, PublishWork))
-            handler = service_handler(fleet.worker_parts("git/2"), "git")
+            handler = fleet.handlers("git/2").for_service("git")
             await handler.handle(Record("tasks", 0, 0, task.task_id, fleet.codec.encode(task)))
         assert not git(project.repo, "branch", "--list", "out")
 

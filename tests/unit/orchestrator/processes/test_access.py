@@ -17,6 +17,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.roles.registry import load_roles
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from tests.support.pages import ROOT
 from tests.support.ports import CLOSED
 
@@ -27,7 +28,16 @@ DESIGN = ROOT / "docs" / "design" / "architecture.md"
 
 def test_the_groups_and_topics_are_those_of_the_components(tmp_path: Path) -> None:
     redis = open_redis(f"redis://{CLOSED}/0")
-    fleet = Fleet(MemoryBus(), redis, "fleet", Codec.create(), TOPICS, ROLES, {}, tmp_path)
+    fleet = Fleet(
+        bus=MemoryBus(),
+        redis=redis,
+        redis_prefix="fleet",
+        codec=Codec.create(),
+        topics=TOPICS,
+        roles=ROLES,
+        credentials={},
+        settings=WorkerSettings(cache=tmp_path),
+    )
     for kind in FOLDS:
         folds = folds_of(kind, fleet).values()
         assert ACCESS[kind].consumes == {TOPICS.group(fold.name): fold.topic for fold in folds}

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from dataclasses import replace
 from importlib import import_module
 
 import pytest
@@ -10,6 +11,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 
 from codeconvoy.orchestrator import merge_command
 from codeconvoy.orchestrator.audit.report import Check, Report
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.job_json import parse_json
 from codeconvoy.orchestrator.job_file.job_yaml import parse
 from codeconvoy.schemas.deprecated.modules import MOVED, current_names
@@ -90,3 +92,12 @@ def test_the_audit_of_a_job_ignores_other_jobs_and_workspaces():
     assert [one.where for one in report.kept] == ["ours:a.py"] and not report.clean
     report.ignore({"ours"})
     assert report.clean
+
+
+def test_the_old_arguments_of_a_fleet_become_its_settings(tmp_path):
+    with pytest.warns(DeprecationWarning, match="cache, servers"):
+        fleet = Fleet("bus", "redis", "prefix", "codec", "topics", {}, {}, tmp_path, servers=("kafka",))
+    assert (fleet.topics, fleet.cache, fleet.servers) == ("topics", tmp_path, ("kafka",))
+    with pytest.warns(DeprecationWarning, match="gate_checks"):
+        changed = replace(fleet, gate_checks=3)
+    assert (changed.gate_checks, changed.settings) == (3, replace(fleet.settings, gate_checks=3))

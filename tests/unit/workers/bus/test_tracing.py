@@ -41,6 +41,7 @@ from codeconvoy.workers.bus.tracing import (
     trace_of,
 )
 from codeconvoy.workers.projection import job_fields as job_states
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from tests.support.git_repos import repository
 from tests.support.job_world import JOB, JobWorld, spec
 from tests.support.memory_fleet import CODEC, MemoryFleet, approving, replacing
@@ -165,7 +166,7 @@ def a_job(tmp_path: Path, spans: Spans) -> MemoryFleet:
                 topics=fleet.topics,
                 roles=fleet.roles,
                 credentials={},
-                cache=fleet.cache,
+                settings=WorkerSettings(cache=fleet.cache),
                 tracing=spans.tracing,
             )
             state = await fleet.end_of(await submit(client, job))

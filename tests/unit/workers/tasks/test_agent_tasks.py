@@ -276,7 +276,7 @@ def test_edits_over_the_limit_go_back_to_their_program_and_are_kept(tmp_path):
             job = await fleet.do(
                 "j", JobSpec(repository=str(repo), goal="Go", files=("a",), pipeline=pipeline)
             )
-            draft = await fleet.worker_parts("me").records.draft(job.units["a"].authors[0])
+            draft = await fleet.records().draft(job.units["a"].authors[0])
         assert job.status == "succeeded"
         assert len(draft.proposal.payload.edits[0].content) == len(large)
 

@@ -176,7 +176,14 @@ def test_a_program_finds_its_interpreter_in_the_sandbox_and_nothing_else_of_the_
     async def run() -> Ended:
         async with await open_sandbox(Limits(), SandboxPolicy(find_toolchains(os.environ))) as sandbox:
             checkout, calls = SimpleNamespace(tree=SimpleNamespace(shared=())), SimpleNamespace(failure=None)
-            agent = AgentRun(coding_agent(own, KEYS)[0], contexts.edit().task, sandbox, checkout, calls, none)
+            agent = AgentRun(
+                program=coding_agent(own, KEYS)[0],
+                task=contexts.edit().task,
+                sandbox=sandbox,
+                checkout=checkout,
+                calls=calls,
+                activities=none,
+            )
             return await agent._run_turn("", "", None)
 
     ended = asyncio.run(run())

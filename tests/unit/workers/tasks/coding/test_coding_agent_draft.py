@@ -62,12 +62,12 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
     program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
     none: Any = None
     agent = AgentRun(
-        program,
-        contexts.edit().task,
-        SimpleNamespace(home=home),
-        SimpleNamespace(snapshot=1, secrets=SimpleNamespace(holds_secret=lambda content: "")),
-        none,
-        none,
+        program=program,
+        task=contexts.edit().task,
+        sandbox=SimpleNamespace(home=home),
+        checkout=SimpleNamespace(snapshot=1, secrets=SimpleNamespace(holds_secret=lambda content: "")),
+        calls=none,
+        activities=none,
         session_id="s1",
     )
     work = Done(SimpleNamespace(program=program, writer=writer, redact=BY_SHAPE, checkouts=None), agent, none)

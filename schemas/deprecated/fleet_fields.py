@@ -1,0 +1,48 @@
+"""Keeps the arguments and attributes of `Fleet` working that are now fields of its `settings`."""
+
+import inspect
+import warnings
+from collections.abc import Callable
+from dataclasses import replace
+from operator import attrgetter
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+_OLD_PARAMETERS = (
+    *("bus", "redis", "redis_prefix", "codec", "topics", "roles", "credentials", "cache", "now", "redact"),
+    *("tracing", "keep", "unsandboxed", "servers", "own_machine", "sandbox", "identity", "gate_checks"),
+)
+_MOVED = ("cache", "unsandboxed", "servers", "own_machine", "sandbox", "identity", "gate_checks")
+
+
+def with_old_fleet_fields(make_settings: Callable[..., Any]) -> Callable[[type[T]], type[T]]:
+    """Return the decorator for `Fleet`, whose own parameters are keyword-only."""
+
+    def decorate(cls: Any) -> Any:
+        initialize, current = cls.__init__, inspect.signature(cls).parameters
+        either, keyword = inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY
+        signature = inspect.Signature(
+            [inspect.Parameter(name, either, default=None) for name in _OLD_PARAMETERS]
+            + [
+                inspect.Parameter(name, keyword, default=None)
+                for name in current
+                if name not in _OLD_PARAMETERS
+            ]
+        )
+
+        def translate(self: object, *args: object, **kwargs: object) -> None:
+            given = signature.bind(*args, **kwargs).arguments
+            if moved := {name: given.pop(name) for name in _MOVED if name in given}:
+                message = f"Fleet({', '.join(moved)}) is deprecated. Pass settings=WorkerSettings(…)"
+                warnings.warn(message, DeprecationWarning, stacklevel=2)
+                settings = given.get("settings")
+                given["settings"] = replace(settings, **moved) if settings else make_settings(**moved)
+            initialize(self, **given)
+
+        cls.__init__, cls.__signature__ = translate, signature
+        for name in _MOVED:
+            setattr(cls, name, property(attrgetter(f"settings.{name}")))
+        return cls
+
+    return decorate

@@ -1,0 +1,22 @@
+"""The product's `Fleet` without Redis: a test supplies the stores and the reader of workspaces."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+
+
+@dataclass(frozen=True, kw_only=True)
+class OfflineFleet(Fleet):
+    store_of: Callable
+    workspaces_on: Callable
+    redis: None = None
+    redis_prefix: str = ""
+    roles: dict = field(default_factory=dict)
+    credentials: dict = field(default_factory=dict)
+
+    def store(self, name):
+        return self.store_of(name)
+
+    def workspaces(self, reader=None):
+        return self.workspaces_on(reader)

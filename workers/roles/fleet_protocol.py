@@ -1,0 +1,46 @@
+"""The part of a fleet that workers use. The orchestrator's `Fleet` implements it."""
+# ruff: noqa: D102 - `Fleet` documents each member
+
+from typing import Protocol
+
+from redis.asyncio import Redis
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.workers.bus.protocol import Bus, Reader
+from codeconvoy.workers.bus.tracing import Tracing
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.llm.prompt_store import RedisPrompts
+from codeconvoy.workers.llm.provider import Credentials
+from codeconvoy.workers.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+
+
+class WorkerFleet(Protocol):
+    """The settings, clients and readers of a connected fleet."""
+
+    @property
+    def settings(self) -> WorkerSettings: ...
+    @property
+    def bus(self) -> Bus: ...
+    @property
+    def codec(self) -> Codec: ...
+    @property
+    def redis(self) -> Redis: ...
+    @property
+    def redis_prefix(self) -> str: ...
+    @property
+    def credentials(self) -> Credentials: ...
+    @property
+    def redact(self) -> Redact: ...
+    @property
+    def tracing(self) -> Tracing: ...
+
+    def jobs(self) -> Jobs: ...
+    def workspaces(self, reader: Reader) -> Workspaces: ...
+    def records(self, reader: Reader) -> Records: ...
+    def files(self, workspaces: Workspaces) -> FileReader: ...
+    def writer(self, source: str, workspaces: Workspaces, waiters: ChangeWaiters) -> ProposalWriter: ...
+    def kept_prompts(self) -> RedisPrompts | None: ...

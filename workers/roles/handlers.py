@@ -1,0 +1,163 @@
+"""Builds the handler of a worker: the executor of its role, inside the `TaskHandler` that all roles share."""
+
+import os
+from collections.abc import Callable
+
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
+from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
+from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.workers.agents.coding.user_setup import UserSetup
+from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.snapshots import Snapshots
+from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
+from codeconvoy.workers.llm.proxy.pause import Pause
+from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS
+from codeconvoy.workers.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.repo_map.mapper import Mapper, RedisMaps
+from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
+from codeconvoy.workers.roles.fleet_protocol import WorkerFleet
+from codeconvoy.workers.roles.sandboxes import preparations_of
+from codeconvoy.workers.tasks.agent_context import ContextReader
+from codeconvoy.workers.tasks.agent_tasks import AgentTasks
+from codeconvoy.workers.tasks.coding.executor import CodingAgentTasks
+from codeconvoy.workers.tasks.coding.runs import Tools
+from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.gate.checker import SandboxChecker
+from codeconvoy.workers.tasks.gate.executor import GateTasks
+from codeconvoy.workers.tasks.gate.gate import Gate
+from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.git.git_tasks import GitTasks
+from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
+from codeconvoy.workers.tasks.merge_tasks import MergeTasks
+from codeconvoy.workers.tasks.runner_tasks import RunnerTasks
+from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
+
+
+class Handlers:
+    """Builds the handler of one worker. The handler closes the reader and the producer that this opens."""
+
+    def __init__(
+        self,
+        fleet: WorkerFleet,
+        agent_id: str,
+        waiters: ChangeWaiters,
+        is_broker_away: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`agent_id` names the process in the logs: its role and instance."""
+        self._fleet, self._agent_id = fleet, agent_id
+        self._waiters, self._is_broker_away = waiters, is_broker_away
+        self._reader = fleet.bus.reader()
+        self.workspaces = fleet.workspaces(self._reader)
+        self.records = fleet.records(self._reader)
+        self.files = fleet.files(self.workspaces)
+        self.writer = fleet.writer(agent_id, self.workspaces, waiters)
+
+    def for_service(self, role: str) -> TaskHandler:
+        """Build the handler of a service role. Call it in a running event loop."""
+        if role == GIT_ROLE:
+            return self.for_executor(self._git_tasks())
+        if role == MERGE_ROLE:
+            return self.for_executor(MergeTasks(self.files, self.records))
+        assert role == RUNNER_ROLE, role
+        return self.for_executor(self._runner_tasks())
+
+    def for_agent(self, role: Role, chain: Chain, pause: Pause | None = None) -> TaskHandler:
+        """Build the handler of a role with an agent.
+
+        Raises:
+            BadInput: the role can't be done as it is declared.
+        """
+        if role.provider == CODING_AGENT:
+            return self.for_executor(self._coding_agent_tasks(role, chain, pause))
+        return self.for_executor(self._agent_tasks(role, chain))
+
+    def for_executor(self, executor: Executor) -> TaskHandler:
+        """Build the handler that gives its tasks to this executor."""
+        fleet = self._fleet
+        return TaskHandler(
+            executor,
+            codec=fleet.codec,
+            workspaces=self.workspaces,
+            records=self.records,
+            writer=self.writer,
+            redact=fleet.redact,
+            tracing=fleet.tracing,
+            reader=self._reader,
+            folders=fleet.settings.folders,
+            is_broker_away=self._is_broker_away,
+        )
+
+    def _git_tasks(self) -> Executor:
+        fleet, settings = self._fleet, self._fleet.settings
+        access = WorkspaceAccess(
+            self.workspaces, self.writer, settings.cache, fleet.tracing, settings.identity
+        )
+        return GitTasks(access, fleet.jobs(), os.environ)
+
+    def _runner_tasks(self) -> Executor:
+        redact, settings = self._fleet.redact, self._fleet.settings
+        outputs = CommandOutputs(self.writer, redact)
+        preparations, snapshots = preparations_of(settings), Snapshots(self.files)
+        runner = RunnerTasks(
+            self.files,
+            self._agent_id,
+            preparations,
+            snapshots=snapshots,
+            outputs=outputs,
+            held=HeldProposals(self.files, self.records),
+        )
+        checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), self.writer, redact)
+        gate = Gate(self.files, self.records, checks, settings.gate_checks, snapshots)
+        return GateTasks(gate, self.workspaces, runner, self._agent_id, outputs)
+
+    def _agent_tasks(self, role: Role, chain: Chain) -> Executor:
+        agent = make_agent(
+            role,
+            self._fleet.credentials,
+            wrap=chain.around,
+            count=chain.count,
+            switched=chain.switched,
+            measure=chain.metrics.saw,
+        )
+        if role.kind is RoleKind.MERGE:
+            return MergeTasks(self.files, self.records, agent)
+        contexts, mapper = ContextReader(self.files, self.records), self._mapper(role)
+        calls, tracing = chain.metrics.moved, self._fleet.tracing
+        return AgentTasks(role, agent, contexts, calls, self._agent_id, self._waiters, mapper, tracing)
+
+    def _coding_agent_tasks(self, role: Role, chain: Chain, pause: Pause | None) -> Executor:
+        fleet, settings = self._fleet, self._fleet.settings
+        program, _ = coding_agent(role, fleet.credentials)
+        access = agent_access(role, fleet.credentials)
+        proxy = ModelProxy(program.model, access, chain, has_internet=program.has_internet, pause=pause)
+        tools = Tools(
+            program=program,
+            # The default for models asks for Python's unittest, whatever the project uses.
+            instructions="" if role.prompt == DEFAULT_PROMPTS[RoleKind.TEST] else role.prompt,
+            workspaces=self.workspaces,
+            records=self.records,
+            checkouts=Checkouts(self.files),
+            preparations=preparations_of(settings),
+            proxy=proxy,
+            writer=self.writer,
+            activities=RedisActivities(fleet.redis, fleet.redis_prefix, fleet.redact),
+            agent_id=self._agent_id,
+            redact=fleet.redact,
+            user=UserSetup(os.environ, settings.own_machine),
+            jobs=fleet.jobs(),
+            transcripts=fleet.kept_prompts(),
+            lens=role.lens,
+            folders=settings.folders,
+        )
+        return CodingAgentTasks(tools)
+
+    def _mapper(self, role: Role) -> Mapper | None:
+        """Return the maker of the repository's maps, if the role's agent is shown one."""
+        if not (tokens := map_tokens(role)):
+            return None
+        # A map is kept as long as the replies to the prompts that hold it.
+        fleet, ttl = self._fleet, int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
+        return Mapper(fleet.jobs(), self.workspaces, RedisMaps(fleet.redis, fleet.redis_prefix, ttl), tokens)

@@ -1,0 +1,26 @@
+"""Applies a worker's settings to its sandboxes. Workers, `convoy shell` and `convoy doctor` share this."""
+
+import os
+
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings
+from codeconvoy.workers.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.toolchains.toolchains import Toolchains, find_toolchains
+
+
+def toolchains_of(sandbox: SandboxSettings) -> Toolchains:
+    """Find the tools of this process's user, and add those that the settings name."""
+    return find_toolchains(os.environ, sandbox.paths, sandbox.variables, sandbox.mirrors, sandbox.files)
+
+
+def preparations_of(settings: WorkerSettings) -> Preparations:
+    """Return the runner of `prepare` commands."""
+    sandbox = settings.sandbox
+    policy = SandboxPolicy(
+        toolchains_of(sandbox),
+        settings.servers,
+        settings.unsandboxed,
+        sandbox.overlay_files,
+        sandbox.agent_downloads,
+    )
+    return Preparations(settings.cache, policy, sandbox.prepared_megabytes)

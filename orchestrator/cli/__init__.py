@@ -1,8 +1,4 @@
-"""The command line: `convoy`, the one program of codeconvoy.
-
-Each group of commands is a module with a function `register(app)`; `GROUPS` lists them in the
-order in which `convoy --help` shows them.
-"""
+"""The command line: `convoy`, the one program of codeconvoy. `command_table.py` lists its commands."""
 
 import gc
 import io
@@ -11,49 +7,18 @@ import os
 import sys
 import traceback
 import warnings
-from collections.abc import Iterable, Mapping, Sequence
-from importlib import import_module
+from collections.abc import Iterable, Sequence
 from typing import Annotated
 
 import typer
 
+from codeconvoy.orchestrator.cli.command_table import COMMANDS
 from codeconvoy.orchestrator.cli.help_values import NamedValues
 from codeconvoy.orchestrator.fleet.logs import kafka_client
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
-GROUPS: Mapping[str, tuple[str, ...]] = {
-    "init": ("init",),
-    "up": ("up",),
-    "jobs": ("run", "submit", "watch", "jobs", "cancel"),
-    "status": ("status", "down"),
-    "board": ("board",),
-    "plan": ("plan",),
-    "retry": ("retry",),
-    "tasks": ("tasks", "task"),
-    "talk": ("tell", "answer"),
-    "output": ("output",),
-    "undo": ("undo",),
-    "publish": ("publish",),
-    "pr": ("pr",),
-    "conflicts": ("conflicts",),
-    "decide": ("approve", "reject"),
-    "why": ("why",),
-    "inspect": ("state", "log"),
-    "audit": ("audit",),
-    "processes": ("orchestrator", "projector", "detector", "worker", "host"),
-    "doctor": ("doctor", "roles"),
-    "acl": ("acl",),
-    "dlq": ("dlq",),
-    "rebuild": ("rebuild",),
-    "migrate": ("migrate",),
-    "clean": ("clean",),
-    "forget": ("forget",),
-    "shell": ("shell",),
-    "merge": ("merge",),
-}
-"""The commands of each group."""
 EXIT_CODES: tuple[tuple[type[ConvoyError], int], ...] = ((BadInput, 2), (Unavailable, 3), (ConvoyError, 1))
-"""The first that fits."""
+"""The exit code of an error is that of the first class that matches."""
 INTERRUPTED = 130
 
 
@@ -81,16 +46,16 @@ def convoy(
     """
 
 
-def groups_of(arguments: Sequence[str]) -> Sequence[str]:
-    """The groups that a command line needs. Importing all of them would take longer than most commands."""
-    if list(arguments[:1]) == ["--version"]:
+def commands_for(arguments: Sequence[str]) -> Sequence[str]:
+    """Return the commands that a command line needs. Importing all would take longer than most commands."""
+    first = arguments[0] if arguments else ""
+    if first == "--version":
         return ()
-    found = [group for group, commands in GROUPS.items() if arguments[:1] and arguments[0] in commands]
-    return found or tuple(GROUPS)
+    return (first,) if first in COMMANDS else tuple(COMMANDS)
 
 
-def make_app(groups: Iterable[str] = tuple(GROUPS)) -> typer.Typer:
-    """The command line with these groups of commands."""
+def make_app(names: Iterable[str] = tuple(COMMANDS)) -> typer.Typer:
+    """Return the command line with these commands."""
     app = typer.Typer(
         name="convoy",
         cls=NamedValues,
@@ -99,8 +64,8 @@ def make_app(groups: Iterable[str] = tuple(GROUPS)) -> typer.Typer:
         rich_markup_mode="markdown",
     )
     app.callback()(convoy)
-    for group in groups:
-        import_module(f"{__name__}.{group}").register(app)
+    for name in names:
+        COMMANDS[name].add_to(app, name)
     return app
 
 
@@ -149,7 +114,7 @@ def main() -> None:
     set_up_output()
     try:
         gc.disable()  # loading modules leaves no garbage, and looking for it takes a tenth of the time
-        app = make_app(groups_of(sys.argv[1:]))
+        app = make_app(commands_for(sys.argv[1:]))
         gc.freeze()
         gc.enable()
         app()

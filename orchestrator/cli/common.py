@@ -8,6 +8,7 @@ import os
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Annotated, Any, TypeVar
 
@@ -32,17 +33,6 @@ from codeconvoy.schemas.job.state import SERVICE_ROLES
 T = TypeVar("T")
 SHORT_ID = 8
 """Characters of a job's id that are shown where it is to be typed."""
-
-
-class Panel(StrEnum):
-    """The groups of commands in `convoy --help`."""
-
-    START = "Start here"
-    JOBS = "Jobs and conflicts"
-    HISTORY = "What happened, and why"
-    PROCESSES = "Processes of a fleet on several machines"
-    OPERATIONS = "Operations"
-    ALONE = "Without a fleet"
 
 
 class Output(StrEnum):
@@ -178,3 +168,13 @@ async def _check_partitions(fleet: Fleet) -> None:
     except Unavailable as away:
         said = f"{away.service}: {away.reason}"
         stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(said))}")
+
+
+def first_line(text: str) -> str:
+    """The text up to the end of its first line."""
+    return text.partition("\n")[0]
+
+
+def when(milliseconds: int) -> str:
+    """A time stamp for people."""
+    return datetime.fromtimestamp(milliseconds / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

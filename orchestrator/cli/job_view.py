@@ -12,8 +12,8 @@ from rich.table import Table
 from rich.text import Text
 
 from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, duration, plain
-from codeconvoy.orchestrator.cli.gate_view import gate_changes, gate_lines, gate_summary, running_checks
-from codeconvoy.orchestrator.cli.review_view import (
+from codeconvoy.orchestrator.cli.terminal.gate import gate_changes, gate_lines, gate_summary, running_checks
+from codeconvoy.orchestrator.cli.terminal.reviews import (
     decision_lines,
     new_decisions,
     review_progress,

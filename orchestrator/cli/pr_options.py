@@ -15,37 +15,9 @@ from codeconvoy.workers.git.source import open_source, ref_name
 
 _PANEL = "Pull requests"
 
-PrOption = Annotated[
-    bool,
-    typer.Option(
-        "--pr", help="Push the branch, and open or update its pull request.", rich_help_panel=_PANEL
-    ),
-]
-PrBaseOption = Annotated[
-    str,
-    typer.Option(metavar="BRANCH", help="The branch to merge into. Default: yours.", rich_help_panel=_PANEL),
-]
-PrRemoteOption = Annotated[
-    str,
-    typer.Option(
-        metavar="REMOTE",
-        help="Has the issues, and gets the pull request. Default: as for git pull.",
-        rich_help_panel=_PANEL,
-    ),
-]
-PrForkOption = Annotated[
-    str,
-    typer.Option(metavar="REMOTE", help="Gets the branch. Default: as for git push.", rich_help_panel=_PANEL),
-]
 AllowCiOption = Annotated[
     bool,
     typer.Option("--allow-ci-changes", help="Push changed CI configuration, too.", rich_help_panel=_PANEL),
-]
-AllowUncommittedOption = Annotated[
-    bool,
-    typer.Option(
-        "--allow-uncommitted", help="Push the files of --include-uncommitted, too.", rich_help_panel=_PANEL
-    ),
 ]
 IssueOption = Annotated[
     list[int] | None,
@@ -65,14 +37,50 @@ TrustOption = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class PullRequestOptions:
-    """The values of these options."""
+    """The options that open a pull request, or override the one of a job."""
 
-    is_wanted: bool = False
-    base: str = ""
-    remote: str = ""
-    fork: str = ""
-    allow_ci_changes: bool = False
-    allow_uncommitted: bool = False
+    is_wanted: Annotated[
+        bool,
+        typer.Option(
+            "--pr", help="Push the branch, and open or update its pull request.", rich_help_panel=_PANEL
+        ),
+    ] = False
+    base: Annotated[
+        str,
+        typer.Option(
+            "--pr-base",
+            metavar="BRANCH",
+            help="The branch to merge into. Default: yours.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = ""
+    remote: Annotated[
+        str,
+        typer.Option(
+            "--pr-remote",
+            metavar="REMOTE",
+            help="Has the issues, and gets the pull request. Default: as for git pull.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = ""
+    fork: Annotated[
+        str,
+        typer.Option(
+            "--pr-fork",
+            metavar="REMOTE",
+            help="Gets the branch. Default: as for git push.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = ""
+    allow_ci_changes: AllowCiOption = False
+    allow_uncommitted: Annotated[
+        bool,
+        typer.Option(
+            "--allow-uncommitted",
+            help="Push the files of --include-uncommitted, too.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = False
 
     def over(self, known: PullRequestSpec | None) -> PullRequestSpec | None:
         """Return a job's `pull_request`, overridden by the options.

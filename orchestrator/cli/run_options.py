@@ -5,13 +5,31 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Annotated
 
 import msgspec
+import typer
 
-from codeconvoy.orchestrator.cli.common import print_note
-from codeconvoy.orchestrator.cli.pr_options import PullRequestOptions, for_ref
+from codeconvoy.orchestrator.cli.arguments import (
+    AgentOption,
+    ArbiterOption,
+    BudgetOption,
+    CheckOption,
+    CheckReportOption,
+    NoPreflightOption,
+    ParallelOption,
+    PrepareOption,
+    QuorumOption,
+    RecheckOption,
+    ReviewOption,
+    TesterOption,
+    UncommittedOption,
+)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_note
+from codeconvoy.orchestrator.cli.pr_options import IssueOption, PullRequestOptions, TrustOption, for_ref
 from codeconvoy.orchestrator.cli.starting_point import project_defaults, starting_point
 from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.project.defaults import JobDefaults
 from codeconvoy.orchestrator.project.goals import choose_ref, job_of_goals
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, JobSpec
@@ -24,26 +42,45 @@ _PATH = re.compile(r"\S*\.(?:ya?ml|json)|[\w~./-]*[./][\w-]+", re.ASCII)
 class RunOptions:
     """The options of `convoy run`. None stands for an absent option, so an empty one overrides a default."""
 
-    agent: tuple[str, ...] | None = None
-    check: str | None = None
-    check_report: str | None = None
-    recheck: str | None = None
-    prepare: str | None = None
-    budget: float | None = None
-    parallel: int | None = None
-    workspace: str = ""
-    include_uncommitted: bool = False
-    no_preflight: bool = False
-    plan: bool = False
-    review: tuple[str, ...] | None = None
-    tester: str | None = None
-    quorum: int | None = None
-    arbiter: str | None = None
-    no_gate: bool = False
-    wait_for_answers: bool | None = None
-    issues: tuple[int, ...] = ()
-    trust: tuple[str, ...] = ()
+    agent: AgentOption = None
+    plan: Annotated[bool, typer.Option("--plan", help="The first agent splits the goal into tasks.")] = False
+    check: CheckOption = None
+    check_report: CheckReportOption = None
+    recheck: RecheckOption = None
+    prepare: PrepareOption = None
+    budget: BudgetOption = None
+    parallel: ParallelOption = None
+    include_uncommitted: UncommittedOption = False
+    no_preflight: NoPreflightOption = False
+    no_gate: Annotated[
+        bool, typer.Option("--no-gate", help="Land changes at once; check them at the end.")
+    ] = False
+    workspace: Annotated[
+        str, typer.Option(help="With goals: open or continue this workspace, with its own branch.")
+    ] = ""
+    review: ReviewOption = None
+    tester: TesterOption = None
+    quorum: QuorumOption = None
+    arbiter: ArbiterOption = None
+    output: OutputOption = Output.TEXT
+    is_detached: Annotated[
+        bool, typer.Option("--detach", help="Print the job's id, and return. The job outlives this terminal.")
+    ] = False
+    wait_for_answers: Annotated[
+        bool | None,
+        typer.Option(
+            "--wait-for-answers/--no-wait-for-answers",
+            help="Wait if an agent asks a question. Default: only at a terminal.",
+            show_default=False,
+        ),
+    ] = None
+    issue: IssueOption = None
+    trust: TrustOption = None
     pull_request: PullRequestOptions = field(default_factory=PullRequestOptions)
+
+    def over(self, defaults: JobDefaults) -> JobDefaults:
+        """Return the defaults of convoy.toml, overridden by the options of the same names."""
+        return defaults.overridden(**{key: getattr(self, key, None) for key in defaults.__struct_fields__})
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -52,7 +89,7 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     Raises:
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
-    if not (arguments or options.issues):
+    if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     if options.agent or not any(map(_is_meant_as_file, arguments)):
         spec = _spec_of_goals(arguments, options, cache)
@@ -72,7 +109,7 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
 def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
     """Return a job's `accept`, overridden by the options."""
     given = {
-        "reviewers": options.review,
+        "reviewers": tuple(options.review) if options.review else None,
         "tester": options.tester,
         "quorum": options.quorum,
         "arbiter": options.arbiter,
@@ -92,7 +129,7 @@ def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
     if options.check_report or options.recheck:
         remedy = "Set check_report and recheck in the job file"
         raise BadInput("JOB.yaml", "--check-report and --recheck need --agent", remedy)
-    if options.issues:
+    if options.issue:
         raise BadInput("--issue", f"{str(path)!r} has its own tasks", "Leave out the job file")
     spec = load(path)
     include = options.include_uncommitted
@@ -126,29 +163,21 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     if not (options.agent or defaults.agents):
         if options.plan:
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
-        if options.issues:
+        if options.issue:
             raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
     check_goals(goals)
     if options.workspace:
         check_workspace(options.workspace)
     start = starting_point(cache, include_uncommitted=options.include_uncommitted)
-    chosen = defaults.moved(folder, start.path).overridden(
-        agent=options.agent,
-        check=options.check,
-        check_report=options.check_report,
-        recheck=options.recheck,
-        prepare=options.prepare,
-        budget=options.budget,
-        parallel=options.parallel,
-    )
+    chosen = options.over(defaults.moved(folder, start.path))
     pull_request = for_ref(options.pull_request.over(None), start.repository, "HEAD", start.ref, cache)
     issues: Mapping[int, str] = {}
-    if options.issues:
+    if options.issue:
         from codeconvoy.orchestrator.cli.issues import goals_of_issues  # slow to import
 
         issues = goals_of_issues(
-            start.repository, options.issues, options.pull_request.remote, options.trust, cache
+            start.repository, options.issue, options.pull_request.remote, options.trust or (), cache
         )
     goals = (*goals, *issues.values())
     spec = job_of_goals(start, chosen, goals, workspace=options.workspace, plan=options.plan)

@@ -27,12 +27,12 @@ from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.audit.audit import audit
 from codeconvoy.orchestrator.audit.report import Report
 from codeconvoy.orchestrator.cli import INTERRUPTED, job_view, report, report_bug, set_up_output
-from codeconvoy.orchestrator.cli.audit import show, sources_of
-from codeconvoy.orchestrator.cli.board import passing_board
+from codeconvoy.orchestrator.cli.boards import passing_board
+from codeconvoy.orchestrator.cli.commands.audit import show, sources_of
+from codeconvoy.orchestrator.cli.commands.up import FORCES, BrokerChoice
 from codeconvoy.orchestrator.cli.common import plain, stdout
 from codeconvoy.orchestrator.cli.job_view import Look
-from codeconvoy.orchestrator.cli.jobs import follow
-from codeconvoy.orchestrator.cli.up import FORCES, BrokerChoice
+from codeconvoy.orchestrator.cli.watching import follow
 from codeconvoy.orchestrator.demo.repository import download, make_repository, uncompilable
 from codeconvoy.orchestrator.fleet.connection import Connection, connect, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms

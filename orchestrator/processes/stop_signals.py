@@ -2,8 +2,11 @@
 that went."""
 
 import asyncio
+import os
 import signal
 import socket
+import sys
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from types import FrameType
@@ -66,3 +69,14 @@ def terminating() -> Iterator[None]:
         for number, handler in before.items():
             if signal.getsignal(number) is end:
                 signal.signal(number, handler)
+
+
+def call_at_end_of_input(loop: asyncio.AbstractEventLoop, end: Callable[[], None]) -> None:
+    """End this process with its parent: one that was killed can't stop it, but its end of the pipe closes."""
+
+    def read() -> None:
+        while os.read(sys.stdin.fileno(), 4096):
+            pass
+        loop.call_soon_threadsafe(end)
+
+    threading.Thread(target=read, daemon=True).start()

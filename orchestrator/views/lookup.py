@@ -1,5 +1,6 @@
 """Finds a job or a task by its id, and the later one that continues it."""
 
+import asyncio
 from collections.abc import Mapping, Sequence
 
 from codeconvoy.schemas.errors import BadInput
@@ -9,6 +10,13 @@ from codeconvoy.workers.projection.task_records import task_ids
 
 SHOWN = 5
 """Tasks that a message names."""
+POLL_SECONDS = 0.2
+SETTLE_SECONDS = 5.0
+"""How long a job may take to be found by its whole id."""
+ID_LENGTH = 36
+"""Of a whole job id."""
+JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
+_SEE_JOBS = "`convoy jobs` lists them, `convoy submit` makes one"
 
 
 async def find_task(projection: Jobs, prefix: str) -> tuple[JobState, TaskState]:
@@ -93,3 +101,34 @@ def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
             continued = (task_id for task in job.spec.retry.tasks for task_id in task.continues)
             found |= dict.fromkeys(filter(None, (job.spec.retry.job, *continued)), job)
     return found
+
+
+async def find_job(projection: Jobs, wanted: str | None) -> JobState:
+    """The job with this id, or the only one whose id begins so; None: the latest.
+
+    One that was submitted a moment ago may not have reached the projection: a whole id is waited for.
+
+    Raises:
+        BadInput: there is none, or there are several.
+    """
+    if wanted is None:
+        latest = await projection.jobs()
+        if not latest:
+            raise BadInput("job", "there is no job yet", _SEE_JOBS)
+        return latest[0]
+    if not wanted.strip():
+        raise BadInput("job", "it is empty", JOB_ID_REMEDY)
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + (SETTLE_SECONDS if len(wanted) == ID_LENGTH else 0)
+    while True:
+        if (exact := await projection.job(wanted)) is not None:
+            return exact
+        if clock() >= deadline:
+            break
+        await asyncio.sleep(POLL_SECONDS)
+    found = [job for job in await projection.jobs() if job.job_id.startswith(wanted)]
+    if not found:
+        raise BadInput("job", f"there is no job {wanted!r}", _SEE_JOBS)
+    if len(found) > 1:
+        raise BadInput("job", f"{len(found)} ids begin with {wanted!r}", "Use more characters of the id")
+    return found[0]

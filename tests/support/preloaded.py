@@ -4,14 +4,15 @@ a process that has them. (So SSL_CERT_FILE in the environment of a fork comes to
 import gc
 from importlib import import_module
 
-from codeconvoy.orchestrator.cli import GROUPS
+from codeconvoy.orchestrator.cli import make_app
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.workers.llm.providers.transport import trusted
 
 LATE = ("aiohttp.web", "anthropic", "genai_prices.data_snapshot", "openai")
 
 gc.disable()
-for name in (*(f"codeconvoy.orchestrator.cli.{group}" for group in GROUPS), *LATE):
+make_app()
+for name in LATE:
     import_module(name)
 trusted()
 Codec.create()

@@ -11,7 +11,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions import resolve
 from codeconvoy.orchestrator.actions.resolve import choose, take
-from codeconvoy.orchestrator.cli.conflicts import files_of
+from codeconvoy.orchestrator.cli.commands.conflicts import files_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views import conflicts

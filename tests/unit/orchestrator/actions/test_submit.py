@@ -9,7 +9,8 @@ from typing import cast
 import pytest
 
 from codeconvoy.orchestrator.actions.submit import preview, submit
-from codeconvoy.orchestrator.cli import jobs
+from codeconvoy.orchestrator.cli import running
+from codeconvoy.orchestrator.cli.commands.run import submit_job
 from codeconvoy.orchestrator.cli.common import Output
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.loading import load
@@ -187,10 +188,10 @@ def test_a_job_waits_for_a_fleet_that_is_just_starting(
 def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, capsys, chosen):
     file = place / "job.yaml"
     file.write_text(f"repository: repo\ngoal: tidy\nfiles: [a.py]\n{EDITS}")
-    monkeypatch.setattr(jobs, "has_standing_fleet", lambda settings: True)
-    monkeypatch.setattr(jobs, "running_fleet", lambda *_: nullcontext())
-    monkeypatch.setattr(jobs, "with_fleet", lambda work, **how: ("id", chosen))
-    jobs.submit_job(file, output=Output.JSON)
+    monkeypatch.setattr(running, "has_standing_fleet", lambda settings: True)
+    monkeypatch.setattr(running, "running_fleet", lambda *_: nullcontext())
+    monkeypatch.setattr(running, "with_fleet", lambda work, **how: ("id", chosen))
+    submit_job(file, output=Output.JSON)
     printed = json.loads(capsys.readouterr().out)
     assert printed["workspace"].startswith(chosen or "repo-head-")
     assert printed["workspace_is_final"] is bool(chosen)

@@ -159,8 +159,9 @@ def test_a_port_in_use_and_a_url_as_a_host_are_refused(tmp_path):
 def test_a_board_without_visitors_loads_no_web_server():
     script = (
         "import sys\n"
-        "from codeconvoy.orchestrator.cli import jobs, board\n"
-        "with board.passing_board(board.load_settings(), print): pass\n"
+        "from codeconvoy.orchestrator.cli import boards\n"
+        "from codeconvoy.orchestrator.cli.commands import board, jobs, run\n"
+        "with boards.passing_board(boards.load_settings(), print): pass\n"
         "sys.exit(sorted({'aiohttp', 'jinja2'} & set(sys.modules)) or 0)"
     )
     subprocess.run([sys.executable, "-c", script], check=True)

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from codeconvoy.orchestrator.cli import clean as command
+from codeconvoy.orchestrator.cli.commands import clean as command
 from codeconvoy.orchestrator.cli.common import Output
 from codeconvoy.orchestrator.local import disk_use
 from codeconvoy.orchestrator.local.data_directory import create_data, fleet_process, locked_data

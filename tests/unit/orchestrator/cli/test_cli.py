@@ -11,8 +11,9 @@ import pytest
 import typer.main
 from typer.core import TyperGroup
 
-from codeconvoy.orchestrator.cli import GROUPS, groups_of, make_app, report, report_bug
-from codeconvoy.orchestrator.cli.jobs import run
+from codeconvoy.orchestrator.cli import commands_for, make_app, report, report_bug
+from codeconvoy.orchestrator.cli.command_table import COMMANDS
+from codeconvoy.orchestrator.cli.commands.run import run
 from codeconvoy.schemas.errors import AgentError, BadInput, ConvoyError, TooLarge, Unavailable
 from tests.support.command_line import Command
 from tests.support.git_repos import repository
@@ -106,13 +107,11 @@ def test_every_command_shows_examples_that_work() -> None:
             check_command(arguments)
 
 
-def test_a_command_line_needs_only_the_group_of_its_command() -> None:
-    for group, names in GROUPS.items():
-        command = typer.main.get_command(make_app((group,)))
-        assert isinstance(command, TyperGroup) and tuple(command.commands) == names
-        for name in names:
-            assert list(groups_of([name, "--help"])) == [group]
-    assert groups_of([]) == groups_of(["--help"]) == groups_of(["unknown"]) == tuple(GROUPS)
+def test_a_command_line_loads_only_its_command() -> None:
+    for name in COMMANDS:
+        command = typer.main.get_command(make_app(commands_for([name, "--help"])))
+        assert isinstance(command, TyperGroup) and tuple(command.commands) == (name,)
+    assert commands_for([]) == commands_for(["--help"]) == commands_for(["unknown"]) == tuple(COMMANDS)
 
 
 def test_version(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """What users see of a gate."""
 
-from codeconvoy.orchestrator.cli.gate_view import gate_changes, gate_lines, gate_summary
+from codeconvoy.orchestrator.cli.terminal.gate import gate_changes, gate_lines, gate_summary
 from codeconvoy.orchestrator.views.gate import queue_places
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec

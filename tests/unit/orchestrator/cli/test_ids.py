@@ -7,7 +7,7 @@ import pytest
 import typer.main
 
 from codeconvoy.orchestrator.cli import make_app
-from codeconvoy.orchestrator.cli.jobs import find_job
+from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.projection import protocol

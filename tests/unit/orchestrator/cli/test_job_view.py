@@ -9,8 +9,8 @@ import pytest
 from rich.console import Console
 
 from codeconvoy.orchestrator.cli import job_view
+from codeconvoy.orchestrator.cli.commands.tasks import TaskFilter
 from codeconvoy.orchestrator.cli.job_view import Look
-from codeconvoy.orchestrator.cli.tasks import TaskFilter
 from codeconvoy.orchestrator.views.results import goal_of, short_goal
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.events import Strategy

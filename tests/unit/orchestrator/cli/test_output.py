@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from codeconvoy.orchestrator.cli.commands.up import fleet_view
 from codeconvoy.orchestrator.cli.common import print_table, stderr, stdout
-from codeconvoy.orchestrator.cli.up import fleet_view
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State
 
 PROGRAM = """

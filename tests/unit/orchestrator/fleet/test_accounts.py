@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.cli.worker_view import server_lines
+from codeconvoy.orchestrator.cli.running import server_lines
 from codeconvoy.orchestrator.fleet.connection import credentials_of, redactor_of, roles_of
 from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.settings import load_settings

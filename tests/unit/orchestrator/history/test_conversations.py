@@ -10,8 +10,9 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.cli.tasks import task_json, task_lines, turn_json, turn_lines
-from codeconvoy.orchestrator.cli.why import why_lines
+from codeconvoy.orchestrator.cli.commands.tasks import task_json, task_lines
+from codeconvoy.orchestrator.cli.commands.why import why_lines
+from codeconvoy.orchestrator.cli.terminal.model_calls import turn_json, turn_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.views.cost import cost_of

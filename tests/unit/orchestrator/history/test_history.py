@@ -8,8 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from codeconvoy.orchestrator.cli.inspect import describe, state_json, when
-from codeconvoy.orchestrator.cli.why import why_json, why_lines
+from codeconvoy.orchestrator.cli.commands.inspect import state_json
+from codeconvoy.orchestrator.cli.commands.why import why_json, why_lines
+from codeconvoy.orchestrator.cli.common import when
+from codeconvoy.orchestrator.cli.terminal.file_events import describe
 from codeconvoy.orchestrator.history.history import (
     change_at,
     events_of,

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.actions.retry import _Leftovers
-from codeconvoy.orchestrator.cli.review_view import decision_lines
+from codeconvoy.orchestrator.cli.terminal.reviews import decision_lines
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.earlier_votes import MAX_EARLIER_VOTES

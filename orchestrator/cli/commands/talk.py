@@ -1,0 +1,97 @@
+"""`convoy tell` and `convoy answer`: messages to the agent of a task."""
+
+import sys
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.actions.requests import send_command
+from codeconvoy.orchestrator.actions.tell import message_command, plan_follow_up
+from codeconvoy.orchestrator.cli.arguments import TaskArgument
+from codeconvoy.orchestrator.cli.common import (
+    SHORT_ID,
+    Output,
+    OutputOption,
+    print_json,
+    print_note,
+    stdout,
+    stored_fleet,
+    with_fleet,
+)
+from codeconvoy.orchestrator.cli.running import resume, run_spec
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.job_file.task_commands import check_text
+from codeconvoy.orchestrator.local.leases import has_fleet
+from codeconvoy.orchestrator.views.lookup import latest_task, task_in
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.task_commands import takes_messages
+
+TextArgument = Annotated[str, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
+FollowUpBudget = Annotated[
+    float | None,
+    typer.Option(
+        min=0,
+        metavar="DOLLARS",
+        help="If the job has ended: the budget of the follow-up; 0: no limit. Default: the job's again.",
+    ),
+]
+
+
+def tell(
+    task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
+) -> None:
+    """Send a message to the agent of a task.
+
+    A finished agent continues in its own conversation. If its job has ended, that is a new job, which this
+    command watches. The exit code is then 0 if it succeeded, else 1.
+
+    ```sh
+    convoy tell 5f0c81 "Keep the old name as an alias"
+    convoy tell 5f0c81 - --budget 2 < failure.log
+    ```
+    """
+    _send(task, text, budget, output, is_answer=False)
+
+
+def answer(
+    task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
+) -> None:
+    """Answer the question of an agent.
+
+    If its job has ended, a new job continues the task, as for `convoy tell`.
+
+    ```sh
+    convoy answer 5f0c81 "Use PostgreSQL"
+    ```
+    """
+    _send(task, text, budget, output, is_answer=True)
+
+
+def _send(task: str, text: str, budget: float | None, output: Output, *, is_answer: bool) -> None:
+    if text == "-":
+        text = sys.stdin.buffer.read().decode(errors="replace")
+    check_text(text)
+    was_down = not has_fleet(load_settings())
+    with stored_fleet(writes=True):
+        jobs = with_fleet(lambda fleet: fleet.jobs().jobs())
+        job, state = latest_task(jobs, task_in(jobs, task)[1].task.task_id)
+        command = message_command(state, text, user_name(), is_answer=is_answer)
+        if not takes_messages(job):
+            spec = plan_follow_up(jobs, {command.task_id: text}, command.by, budget)
+            limit = f", with a budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
+            print_note(f"Job {job.job_id} has ended. A new job continues the task{limit}")
+            run_spec(spec, output)
+            return
+        assert job.spec is not None, "a job with tasks has a spec"
+        if budget not in (None, job.spec.budget.usd):
+            raise BadInput(
+                "--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out"
+            )
+        job_id = with_fleet(lambda fleet: send_command(fleet, command), writes=True)
+        if was_down or job_id != job.job_id:  # no other command keeps a fleet running for that job
+            resume(job_id, job.spec, output)
+        elif output is Output.JSON:
+            print_json({"job_id": job_id, "task_id": command.task_id})
+        else:
+            stdout().print(f"Sent. Follow the agent: convoy task show {command.task_id[:SHORT_ID]} --follow")

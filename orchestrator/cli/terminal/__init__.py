@@ -1,0 +1,1 @@
+"""Formats jobs, tasks and events as lines for a terminal."""

@@ -1,0 +1,59 @@
+"""Formats the model calls of a task, with their prompts and replies."""
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+from codeconvoy.orchestrator.cli.common import duration
+from codeconvoy.orchestrator.history.conversations import ModelCall
+from codeconvoy.orchestrator.views.cost import cost_of
+
+SHORT = 12
+"""Characters of a hash that are shown."""
+
+
+def turn_lines(turns: Sequence[ModelCall], *, texts: bool) -> Iterator[str]:
+    """A line for each call, and what was said in it."""
+    for turn in turns:
+        yield _call_line(turn)
+        if texts:
+            yield from _text_lines(turn)
+
+
+def _call_line(turn: ModelCall) -> str:
+    call, usage = turn.call, turn.call.usage
+    parts = [
+        f"round {call.round}",
+        datetime.fromtimestamp(call.at / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC"),
+        call.server,
+        call.outcome + (" (recorded)" if call.recorded else "") + (f": {call.reason}" if call.reason else ""),
+        duration(call.seconds),
+    ]
+    if usage is not None:
+        guessed = ", a guess" if call.usage_estimated else ""
+        parts.append(f"{'nothing paid, ' if call.recorded else ''}{cost_of(usage)}{guessed}")
+    parts.append(f"sha256 {call.prompt[:SHORT]}" + ("" if turn.prompt else " (not kept any more)"))
+    return "  " + "  ".join(parts)
+
+
+def _text_lines(turn: ModelCall) -> Iterator[str]:
+    if turn.prompt is not None:
+        yield from _said("system", turn.prompt.system)
+        for message in turn.prompt.messages:
+            yield from _said(message.role, message.content)
+    if turn.call.usage is not None:
+        yield from _said("reply", "(not kept any more)" if turn.reply is None else turn.reply)
+    yield ""
+
+
+def _said(by: str, text: str) -> Iterator[str]:
+    yield f"    --- {by}"
+    yield from (f"    {line}" for line in text.splitlines())
+
+
+def turn_json(turn: ModelCall, *, texts: bool) -> dict[str, Any]:
+    """A call as plain values, with what was said in it."""
+    call = turn.call
+    found: dict[str, Any] = {name: getattr(call, name) for name in call.__struct_fields__}
+    found["kept"] = turn.prompt is not None
+    return found | ({"asked": turn.prompt, "answered": turn.reply} if texts else {})

@@ -8,16 +8,20 @@ from pathlib import Path
 
 from tests.support.git_repos import tree_of
 
-SECTIONS = 5
+SECTIONS = 4
+QUICK = 3
+"""The first agents of a job end together, in different sections, so that the gate checks them as a batch.
+
+The others are still at work when those land."""
 FILES = {"journal/log": b"".join(b"section %d\n.\n.\n.\n" % number for number in range(SECTIONS))}
-SCRIPT = f"""sum=$(echo "$2" | cksum | cut -d ' ' -f 1)
+SCRIPT = f"""number=${{2##*-}}
 rm -rf /tmp/journal; cp -r journal /tmp/journal
-sleep $((sum % 4)); grep -r needle journal
+sleep $((number < {QUICK} ? 0 : number)); grep -r needle journal
 rm -r journal; cp -r /tmp/journal journal
-sed -i -e '/^[<=>]\\{{7\\}}/d' -e "/^entry $2$/d" -e "/^section $((sum % {SECTIONS}))$/a entry $2" journal/log
+sed -i -e '/^[<=>]\\{{7\\}}/d' -e "/^entry $2$/d" -e "/^section $((number % {SECTIONS}))$/a entry $2" journal/log
 echo "page $2" > "journal/$2"
 """
-"""Follows the script of `tickets`, which has set `$2` to the name of the goal."""
+"""Follows the script of `tickets`, which has set `$2` to the name of the goal. That ends in a number."""
 
 
 def find_faults(repo: Path, branch: str, goals: list[str]) -> list[str]:

@@ -27,7 +27,7 @@ FILES = 8
 MOST_FILES = 3
 """Of one change."""
 JOBS_AT_ONCE = 3
-GATED_TASKS, CHECK_SECONDS = 4, 1
+GATED_TASKS, CHECK_SECONDS = 5, 1
 LOOK_SECONDS = 0.25
 MOST_ROUNDS = 50
 """Of a task: with so many faults, nobody is to run out of them."""

@@ -43,8 +43,12 @@ def shorten_report(report: pytest.TestReport, directory: Path) -> None:
         [report.longreprtext, *(f"----- {name} -----\n{content}" for name, content in report.sections)]
     )
     if short != full:
-        directory.mkdir(parents=True, exist_ok=True)
         name = re.sub(r"[^\w.-]+", "-", report.nodeid)[-150:]
         path = directory / f"{name}.{report.when}.txt"
-        path.write_text(full, errors="backslashreplace")
-        report.sections.append(("Full output", str(path)))
+        try:
+            directory.mkdir(parents=True, exist_ok=True)
+            path.write_text(full, errors="backslashreplace")
+        except OSError as error:  # some tests run again as a user who can't write to the checkout
+            report.sections.append(("Full output", f"not stored: {error}"))
+        else:
+            report.sections.append(("Full output", str(path)))

@@ -11,14 +11,17 @@ import psutil
 import pytest
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.sandbox import sandbox as sandbox_module
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.session import Session
+from codeconvoy.workers.tasks.coding.others_work import OthersWork
 from tests.support.checkout_world import CheckoutWorld
 from tests.support.git_repos import git
+from tests.support.task_world import a_task
 
 MIB = 1024**2
 LIMITS = Limits(wall_seconds=120, disk_bytes=64 * MIB, files=3_000)
@@ -165,12 +168,14 @@ def test_a_full_disk_moves_nothing(tmp_path: Path) -> None:
 
 
 def test_no_edit_is_lost_while_both_sides_write(tmp_path: Path) -> None:
+    """`sed -i` may read the file before an update and replace it afterwards. Reconciling repairs that."""
     lines = [b"%d\n" % number for number in range(60)]
     world = CheckoutWorld(tmp_path, {"a.txt": b"".join(lines)})
     script = 'while read x; do sed -i "1s/.*/mine $x/" a.txt; echo $x; done'
 
     async def check() -> None:
         async with agent(world) as one:
+            others = OthersWork(world.checkouts, a_task(EditWork(), workspace="w"), one.checkout)
             session = await one.start(script)
             printed = session.lines()
             for number in range(1, 26):
@@ -180,9 +185,11 @@ def test_no_edit_is_lost_while_both_sides_write(tmp_path: Path) -> None:
                 await session.write(b"%d\n" % number)
                 await anext(printed)
                 await moving
+                assert (one.checkout.path / "a.txt").read_bytes().startswith(b"mine %d\n" % number)
             lines[0] = b"mine 25\n"
             assert (await one.checkout.move_to(25)).snapshot == 25
-            assert await one.edits() == {"a.txt": b"".join(lines)}
+            made = (await others.reconcile(await one.checkout.collect())).made
+            assert {edit.path: edit.content for edit in made.edits} == {"a.txt": b"".join(lines)}
 
     asyncio.run(check())
 

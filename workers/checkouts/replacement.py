@@ -78,16 +78,16 @@ def replace_files(
                     done.append(taken)
             step = _Step(path, staged[path], how)
             if not _move(directory, staging, step):
-                _undo(directory, staging, done)
+                _undo(directory, staging, done, written)
                 return None
             done.append(step)
             if path in there and not _is_same(staging, step.staged, there[path]):
-                _undo(directory, staging, done)
+                _undo(directory, staging, done, written)
                 return None
             if how is _How.TAKE:
                 directory.remove_empty_folders(path)
     except OSError:
-        _undo(directory, staging, done)
+        _undo(directory, staging, done, written)
         raise
     return {path: written[name] for path, name in staged.items() if name in written}
 
@@ -134,8 +134,10 @@ def _is_same(staging: Directory, name: str, expected: os.stat_result) -> bool:
     return now == then
 
 
-def _undo(directory: Directory, staging: Directory, done: list[_Step]) -> None:
-    """Take steps back, the last one first."""
+def _undo(
+    directory: Directory, staging: Directory, done: list[_Step], written: Mapping[str, os.stat_result]
+) -> None:
+    """Take steps back, the last one first. `written` describes the new files, by their staged names."""
     for path, staged, how in reversed(done):
         parent, _, name = path.rpartition("/")
         # What the program has made there in the meantime stays.
@@ -148,3 +150,5 @@ def _undo(directory: Directory, staging: Directory, done: list[_Step]) -> None:
                 _rename(other, staged, folder, name, _How.CREATE)
             else:
                 _rename(folder, name, other, staged, how if how is _How.EXCHANGE else _How.TAKE)
+                if not _is_same(staging, staged, written[staged]):
+                    _rename(other, staged, folder, name, how)

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.schemas.events import Mode
+from codeconvoy.workers.checkouts import replacement
 from tests.support.checkout_world import CheckoutWorld, edits, move
 from tests.support.git_repos import git
 
@@ -108,3 +109,20 @@ def test_git_still_sees_an_earlier_edit_after_an_update(place: CheckoutWorld) ->
     place.world.edit({"b.py": b"b = 2\n"})
     move(checkout, 1)
     assert git(checkout.path, "status", "--porcelain") == "M a.py"
+
+
+def test_an_update_that_is_taken_back_keeps_what_the_program_wrote_meanwhile(tmp_path, monkeypatch):
+    world = CheckoutWorld(tmp_path, {"a": b"old\n"})
+    checkout, rename = world.open(), replacement._rename
+    world.world.edit({"a": b"others\n"})
+    saves = [b"first\n", b"second\n"]
+
+    def save_and_rename(*arguments):
+        if saves:  # once before the exchange, and once before it is taken back
+            (tmp_path / "saved").write_bytes(saves.pop(0))
+            (tmp_path / "saved").rename(checkout.path / "a")
+        rename(*arguments)
+
+    monkeypatch.setattr(replacement, "_rename", save_and_rename)
+    assert move(checkout, 1).snapshot == 0
+    assert edits(checkout) == {"a": b"second\n"}

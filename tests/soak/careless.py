@@ -14,11 +14,11 @@ QUICK = 3
 
 The others are still at work when those land."""
 FILES = {"journal/log": b"".join(b"section %d\n.\n.\n.\n" % number for number in range(SECTIONS))}
-SCRIPT = f"""number=${{2##*-}}
+SCRIPT = f"""number=${{2##*-}}; section=$((number % {SECTIONS}))
 rm -rf /tmp/journal; cp -r journal /tmp/journal
 sleep $((number < {QUICK} ? 0 : number)); grep -r needle journal
 rm -r journal; cp -r /tmp/journal journal
-sed -i -e '/^[<=>]\\{{7\\}}/d' -e "/^entry $2$/d" -e "/^section $((number % {SECTIONS}))$/a entry $2" journal/log
+sed -i -e '/^[<=>]\\{{7\\}}/d' -e "/^entry $2$/d" -e "/^section $section$/a entry $2" journal/log
 echo "page $2" > "journal/$2"
 """
 """Follows the script of `tickets`, which has set `$2` to the name of the goal. That ends in a number."""

@@ -117,10 +117,6 @@ class PersistentMap(Mapping[str, V]):
     def __iter__(self) -> Iterator[str]:
         return iter(self._whole())
 
-    def latest(self) -> Iterator[tuple[str, V]]:
-        """Keys with their values, the last first."""
-        return reversed(self._whole().items())
-
     def items(self) -> ItemsView[str, V]:
         """Keys with their values, in order."""
         return self._whole().items()
@@ -143,8 +139,8 @@ def _change(whole: dict[str, V], changes: Mapping[str, V | None]) -> dict[str, V
     return whole
 
 
-class Draft(Generic[V]):
-    """A mapping while several of its values are changed: becomes the next version of it at once."""
+class MapBuilder(Generic[V]):
+    """Collects changes to a `PersistentMap`, and makes one new version of all of them."""
 
     __slots__ = ("_base", "_changes", "_len", "_under")
 
@@ -191,80 +187,6 @@ class Draft(Generic[V]):
     def values(self) -> ValuesView[V]:
         """The values, in order."""
         return self.frozen().values()
-
-
-_Stack = tuple[V, "_Stack[V]"] | None
-
-
-class PersistentQueue(Generic[V]):
-    """A frozen queue: adding the last and taking out the first cost the same, however long it is.
-
-    The first ones are a tuple, the last ones a stack, which is turned over when the tuple is used up.
-    """
-
-    __slots__ = ("_first", "_last", "_len", "_start")
-
-    def __init__(self, items: Iterable[V] = ()) -> None:
-        self._first = tuple(items)
-        self._start = 0
-        self._last: _Stack[V] = None
-        self._len = len(self._first)
-
-    def pushed(self, item: V) -> "PersistentQueue[V]":
-        """A copy with one more item at its end."""
-        if not self._len:
-            return PersistentQueue((item,))
-        return self._made(self._first, self._start, (item, self._last), self._len + 1)
-
-    def without_first(self) -> "PersistentQueue[V]":
-        """A copy without its first item."""
-        start = self._start + 1
-        if start < len(self._first):
-            return self._made(self._first, start, self._last, self._len - 1)
-        return PersistentQueue(_turned(self._last))
-
-    @property
-    def first(self) -> V | None:
-        """The item that was added first; None where there is none."""
-        return self._first[self._start] if self._len else None
-
-    @property
-    def last(self) -> V | None:
-        """The item that was added last; None where there is none."""
-        if self._last is not None:
-            return self._last[0]
-        return self._first[-1] if self._len else None
-
-    @staticmethod
-    def _made(first: tuple[V, ...], start: int, last: _Stack[V], length: int) -> "PersistentQueue[V]":
-        made: PersistentQueue[V] = PersistentQueue.__new__(PersistentQueue)
-        made._first, made._start, made._last, made._len = first, start, last, length
-        return made
-
-    def __len__(self) -> int:
-        return self._len
-
-    def __iter__(self) -> Iterator[V]:
-        yield from self._first[self._start :]
-        yield from _turned(self._last)
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, PersistentQueue) and tuple(self) == tuple(other)
-
-    def __hash__(self) -> int:
-        return hash(tuple(self))
-
-    def __repr__(self) -> str:
-        return f"PersistentQueue({tuple(self)!r})"
-
-
-def _turned(stack: _Stack[V]) -> tuple[V, ...]:
-    """A stack's items, the lowest first."""
-    items: list[V] = []
-    while stack is not None:
-        item, stack = stack
-        items.append(item)
-    return tuple(reversed(items))
 
 
 _Node = tuple[int, tuple[int, str], "_Node | None", "_Node | None"]

@@ -57,7 +57,7 @@ from codeconvoy.schemas.job.state import (
     TaskState,
     TaskStatus,
 )
-from codeconvoy.schemas.job.step import queued
+from codeconvoy.schemas.job.step import task_for_worker
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.results import Checked, Planned
@@ -309,7 +309,11 @@ def standstill(look: "Look | None", running: Collection[str]) -> str:
         return "See `convoy doctor`"
     job = look.job
     waiting = [state for state in job.tasks.values() if state.status.is_open and not state.is_blocked]
-    tasks = [queued(one) for one in waiting if not one.waits_for_person and one.status is not TaskStatus.HELD]
+    tasks = [
+        task_for_worker(one)
+        for one in waiting
+        if not one.waits_for_person and one.status is not TaskStatus.HELD
+    ]
     runners = {RUNNER_ROLE for state in waiting if state.status is TaskStatus.QUEUED}
     if absent := sorted({*runners, *(task.role for task in tasks)} - set(running)):
         return f"Is a worker of each role running? None is seen of {', '.join(absent)}. See `convoy doctor`"

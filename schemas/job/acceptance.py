@@ -20,8 +20,8 @@ from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.earlier_votes import veto_in, with_discussion, with_votes
 from codeconvoy.schemas.job.stages import advance
-from codeconvoy.schemas.job.state import NEVER, RUNNER_ROLE, Acceptance, Happening, TaskState, TaskStatus
-from codeconvoy.schemas.job.step import MAX_FEEDBACK_CHARS, MAX_OVERTAKEN, Dispatch, Step, queued
+from codeconvoy.schemas.job.state import NEVER, RUNNER_ROLE, Acceptance, TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import MAX_FEEDBACK_CHARS, MAX_OVERTAKEN, Dispatch, Step, task_for_worker
 from codeconvoy.schemas.job.voting import ask_arbiter, ballots_of, objections_in
 from codeconvoy.schemas.results import Tested, Worked
 from codeconvoy.schemas.tasks import (
@@ -40,7 +40,7 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
     """Handle the held proposal of an author, or of its tester."""
     if state.author:
         former = EarlierProposal(proposal=answer.held)
-        step.move(state, Happening.LANDED, result=Worked(is_test=True), former=former, reason="", troubles=())
+        step.move(state, TaskEvent.LANDED, result=Worked(is_test=True), former=former, reason="", troubles=())
         return
     held = HeldProposal(proposal=answer.held, snapshot=answer.change)
     acceptance = Acceptance(held=held, round=state.task.round)
@@ -48,7 +48,7 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
         acceptance = replace(acceptance, round=earlier.round)
     author = step.move(
         state,
-        Happening.REVIEW,
+        TaskEvent.HELD,
         task=replace(state.task, round=state.task.round + 1),
         former=EarlierProposal(proposal=answer.held),
         acceptance=acceptance,
@@ -174,14 +174,14 @@ def _release(step: Step, author: TaskState, acceptance: Acceptance) -> None:
     may_survive = step.job.remembers_votes and author.task.terms.is_gated
     released = step.move(
         author,
-        Happening.ACCEPT,
+        TaskEvent.ACCEPTED,
         acceptance=acceptance,
         approval=acceptance.approval if may_survive else None,
         free_rounds=free_rounds,
         reminders=0,
     )
     assert released is not None, "the proposal is held"
-    step.commands.append(Dispatch(queued(released)))
+    step.commands.append(Dispatch(task_for_worker(released)))
 
 
 def _send_back(step: Step, author: TaskState, feedback: str) -> None:
@@ -196,6 +196,6 @@ def _send_back(step: Step, author: TaskState, feedback: str) -> None:
 
 def _fail(step: Step, author: TaskState, reason: str) -> None:
     """End an author's task. Its round was never dispatched, so it needs no void."""
-    happening = Happening.FAIL if step.job.ends_as is None else Happening.CANCEL
-    step.move(author, happening, reason=reason[:MAX_FEEDBACK_CHARS])
+    event = TaskEvent.FAILED if step.job.ends_as is None else TaskEvent.CANCELLED
+    step.move(author, event, reason=reason[:MAX_FEEDBACK_CHARS])
     advance(step, author.unit)

@@ -6,8 +6,8 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.ends import ask_to_close, give_up
 from codeconvoy.schemas.job.gate import on_late_gate
-from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
-from codeconvoy.schemas.job.step import Dispatch, Propose, Step, queued
+from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Dispatch, Propose, Step, task_for_worker
 from codeconvoy.schemas.job.talk import end_wait, without_answer
 from codeconvoy.schemas.job_facts import DeadlinePassed, JobStatus, MergeBegun, TaskDelayed, TaskDispatched
 from codeconvoy.schemas.proposals import Unmerged
@@ -74,10 +74,10 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
             state, f"no worker of role {role} has answered; is `convoy worker {role}` running?"
         )
     reason = state.reason if state.status is TaskStatus.VOIDED else _why_late(step, state)
-    late = step.move(state, Happening.LATE, reason=reason)
+    late = step.move(state, TaskEvent.LATE, reason=reason)
     assert late is not None, "every wait has a deadline"
     if late.status is TaskStatus.LAST_CALL:
-        step.commands.append(Dispatch(msgspec.structs.replace(queued(state), is_last_call=True)))
+        step.commands.append(Dispatch(msgspec.structs.replace(task_for_worker(state), is_last_call=True)))
     else:
         step.void(late)
 
@@ -96,8 +96,8 @@ def _on_late_merge(step: Step, state: TaskState) -> None:
     The merge is dispatched once more, in case it was lost. One that a worker could not make in all that time
     is given up, for the next strategy.
     """
-    begun, merge = state.merge, queued(state)
-    late = step.move(state, Happening.LATE, reminders=state.reminders + 1)
+    begun, merge = state.merge, task_for_worker(state)
+    late = step.move(state, TaskEvent.LATE, reminders=state.reminders + 1)
     assert late is not None, "a merge is waited for until it is answered"
     if begun is not None and state.is_delayed:
         unmerged = Unmerged(merge=begun.merge, reason=_why_late(step, state)[:MAX_REASON_CHARS])
@@ -149,7 +149,7 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
         return
     proposed_at = state.proposed_at if state.merge is not None else timestamp
     begun = step.move(
-        state, Happening.CONFLICT, merge=fact, is_delayed=False, reminders=0, proposed_at=proposed_at
+        state, TaskEvent.MERGE_BEGUN, merge=fact, is_delayed=False, reminders=0, proposed_at=proposed_at
     )
     if begun is not None and state.merge is None:
         step.count(conflicts=1)

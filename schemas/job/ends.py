@@ -21,7 +21,7 @@ from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.publication import publication_failure, start_check, start_publication
 from codeconvoy.schemas.job.stages import judge_again, judgements
-from codeconvoy.schemas.job.state import NEVER, Happening, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.state import NEVER, Stage, TaskEvent, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job.written_tests import kept_tests
@@ -63,7 +63,7 @@ def end_by_budget(step: Step, reason: str) -> None:
 
 def _void(step: Step, reason: str, states: Sequence[TaskState]) -> None:
     for state in states:
-        voided = step.move(state, Happening.GIVE_UP, reason=reason)
+        voided = step.move(state, TaskEvent.GIVEN_UP, reason=reason)
         if voided is not None:
             step.void(voided)
 

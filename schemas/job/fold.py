@@ -33,7 +33,7 @@ from codeconvoy.schemas.job.prepare_runs import on_preparing
 from codeconvoy.schemas.job.replies import on_submission, refuse, reply
 from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.stages import advance
-from codeconvoy.schemas.job.state import Happening, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Command, Step, more, strategies_for
 from codeconvoy.schemas.job.talk import deliver_messages, give_up_questions, on_asked
 from codeconvoy.schemas.job.task_commands import on_command
@@ -260,7 +260,7 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
     else:
         done = step.move(
             state,
-            Happening.LANDED,
+            TaskEvent.LANDED,
             result=result,
             change=fact.answer.change,
             merge=None,
@@ -415,7 +415,7 @@ def _may_help(state: TaskState, answer: Answer) -> bool:
 def _fail(step: Step, state: TaskState, reason: str) -> None:
     """A task comes to nothing."""
     has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
-    step.move(state, Happening.CANCEL if has_given_up else Happening.FAIL, reason=reason)
+    step.move(state, TaskEvent.CANCELLED if has_given_up else TaskEvent.FAILED, reason=reason)
     if kind_of(state.task.work).is_essential:
         step.ends(JobStatus.FAILED, reason)
     advance(step, state.unit)

@@ -6,7 +6,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.gate_records import GateSettings
-from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Happening, TaskState
+from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, TaskEvent, TaskState
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import JobSpec
@@ -62,7 +62,7 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
     # A person's round keeps the merge of the round before it.
     if state.merge is not None and state.merge.round == fact.round and fact.merges < state.merge.merge.number:
         return
-    if step.move(state, Happening.ENQUEUE, queued=fact, reminders=0) is None:
+    if step.move(state, TaskEvent.QUEUED, queued=fact, reminders=0) is None:
         return
     if state.waits_for_person:  # the job's own time has not counted meanwhile
         step.change(deadline=step.no_deadline_yet)
@@ -71,7 +71,7 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
 
 def on_late_gate(step: Step, state: TaskState) -> None:
     """Ask again, in case the task was lost. Time in the queue counts only against the job's deadline."""
-    late = step.move(state, Happening.LATE, reminders=state.reminders + 1)
+    late = step.move(state, TaskEvent.LATE, reminders=state.reminders + 1)
     assert late is not None, "the gate is waited for until the round is answered"
     assert late.queued is not None, "the task is queued"
     if not any(trouble.round == late.task.round for trouble in late.troubles):

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.job.need_answers import answers_for, with_answers
 from codeconvoy.schemas.job.stages import advance, edit_unit_id
-from codeconvoy.schemas.job.state import Happening, JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_spec import TaskKind, TaskSpec
 from codeconvoy.schemas.messages import TaskAnswer
@@ -80,7 +80,7 @@ def _start_or_skip(step: Step, state: TaskState) -> None:
         step.release(state.task.task_id)
     elif failed := next((need for need in unmet if _has_ended(step, state, need)), None):
         outcome = "was skipped" if failed.status is TaskStatus.SKIPPED else "failed"
-        step.move(state, Happening.SKIP, reason=f"it needs {failed.name!r}, which {outcome}")
+        step.move(state, TaskEvent.SKIPPED, reason=f"it needs {failed.name!r}, which {outcome}")
         advance(step, state.unit)
 
 

@@ -70,63 +70,65 @@ class TaskStatus(StrEnum):
         return self not in _OVER
 
 
-class Happening(StrEnum):
+class TaskEvent(StrEnum):
     """What can happen to a task."""
 
-    HOLD = "unmet needs, or no free agent"
-    START = "ready"
-    SKIP = "a need has failed"
-    CONFLICT = "merge begun"
-    ENQUEUE = "proposal queued"
+    BLOCKED = "unmet needs, or no free agent"
+    STARTED = "ready"
+    SKIPPED = "a need has failed"
+    MERGE_BEGUN = "merge begun"
+    QUEUED = "proposal queued"
     LATE = "deadline passed"
-    GIVE_UP = "job gives up"
+    GIVEN_UP = "job gives up"
     LANDED = "landed"
-    REVIEW = "proposal held"
-    ACCEPT = "accepted"
-    AGAIN = "next round"
-    ASK = "next round, by a person"
-    QUESTION = "agent asks"
-    FAIL = "no round left"
-    CANCEL = "job has given up"
+    HELD = "proposal held"
+    ACCEPTED = "accepted"
+    NEXT_ROUND = "next round"
+    NEEDS_PERSON = "next round, by a person"
+    ASKED = "agent asks"
+    FAILED = "no round left"
+    CANCELLED = "job has given up"
 
 
 _OVER = (TaskStatus.DONE, TaskStatus.FAILED, TaskStatus.CANCELLED, TaskStatus.SKIPPED)
 _OPEN = tuple(status for status in TaskStatus if status.is_open)
-_ANSWERED: Mapping[Happening, TaskStatus] = {
-    Happening.LANDED: TaskStatus.DONE,
-    Happening.REVIEW: TaskStatus.HELD,
-    Happening.AGAIN: TaskStatus.DISPATCHED,
-    Happening.ASK: TaskStatus.HUMAN,
-    Happening.QUESTION: TaskStatus.ASKING,
-    Happening.FAIL: TaskStatus.FAILED,
-    Happening.CANCEL: TaskStatus.CANCELLED,
+_ANSWERED: Mapping[TaskEvent, TaskStatus] = {
+    TaskEvent.LANDED: TaskStatus.DONE,
+    TaskEvent.HELD: TaskStatus.HELD,
+    TaskEvent.NEXT_ROUND: TaskStatus.DISPATCHED,
+    TaskEvent.NEEDS_PERSON: TaskStatus.HUMAN,
+    TaskEvent.ASKED: TaskStatus.ASKING,
+    TaskEvent.FAILED: TaskStatus.FAILED,
+    TaskEvent.CANCELLED: TaskStatus.CANCELLED,
 }
 """How a task goes on when its round is answered, whatever it was waiting for."""
-TRANSITIONS: Mapping[tuple[TaskStatus, Happening], TaskStatus] = {
-    (TaskStatus.DISPATCHED, Happening.HOLD): TaskStatus.WAITING,
-    (TaskStatus.WAITING, Happening.START): TaskStatus.DISPATCHED,
-    (TaskStatus.WAITING, Happening.SKIP): TaskStatus.SKIPPED,
-    (TaskStatus.DISPATCHED, Happening.CONFLICT): TaskStatus.MERGING,
-    (TaskStatus.MERGING, Happening.CONFLICT): TaskStatus.MERGING,
-    (TaskStatus.LAST_CALL, Happening.CONFLICT): TaskStatus.MERGING,
-    (TaskStatus.QUEUED, Happening.CONFLICT): TaskStatus.MERGING,
-    (TaskStatus.DISPATCHED, Happening.ENQUEUE): TaskStatus.QUEUED,
-    (TaskStatus.MERGING, Happening.ENQUEUE): TaskStatus.QUEUED,
-    (TaskStatus.QUEUED, Happening.ENQUEUE): TaskStatus.QUEUED,
-    (TaskStatus.LAST_CALL, Happening.ENQUEUE): TaskStatus.QUEUED,
-    (TaskStatus.HUMAN, Happening.ENQUEUE): TaskStatus.QUEUED,
-    (TaskStatus.QUEUED, Happening.LATE): TaskStatus.QUEUED,
-    (TaskStatus.HELD, Happening.ACCEPT): TaskStatus.MERGING,
-    (TaskStatus.DISPATCHED, Happening.LATE): TaskStatus.LAST_CALL,
-    (TaskStatus.MERGING, Happening.LATE): TaskStatus.MERGING,
-    (TaskStatus.LAST_CALL, Happening.LATE): TaskStatus.VOIDED,
-    (TaskStatus.HUMAN, Happening.LATE): TaskStatus.VOIDED,
-    (TaskStatus.ASKING, Happening.LATE): TaskStatus.DISPATCHED,
-    (TaskStatus.VOIDED, Happening.LATE): TaskStatus.VOIDED,
-    **{(status, Happening.GIVE_UP): TaskStatus.VOIDED for status in _OPEN if status is not TaskStatus.VOIDED},
-    **{(status, happening): to for status in _OPEN for happening, to in _ANSWERED.items()},
-    (TaskStatus.DONE, Happening.AGAIN): TaskStatus.DISPATCHED,
-    (TaskStatus.FAILED, Happening.AGAIN): TaskStatus.DISPATCHED,
+TRANSITIONS: Mapping[tuple[TaskStatus, TaskEvent], TaskStatus] = {
+    (TaskStatus.DISPATCHED, TaskEvent.BLOCKED): TaskStatus.WAITING,
+    (TaskStatus.WAITING, TaskEvent.STARTED): TaskStatus.DISPATCHED,
+    (TaskStatus.WAITING, TaskEvent.SKIPPED): TaskStatus.SKIPPED,
+    (TaskStatus.DISPATCHED, TaskEvent.MERGE_BEGUN): TaskStatus.MERGING,
+    (TaskStatus.MERGING, TaskEvent.MERGE_BEGUN): TaskStatus.MERGING,
+    (TaskStatus.LAST_CALL, TaskEvent.MERGE_BEGUN): TaskStatus.MERGING,
+    (TaskStatus.QUEUED, TaskEvent.MERGE_BEGUN): TaskStatus.MERGING,
+    (TaskStatus.DISPATCHED, TaskEvent.QUEUED): TaskStatus.QUEUED,
+    (TaskStatus.MERGING, TaskEvent.QUEUED): TaskStatus.QUEUED,
+    (TaskStatus.QUEUED, TaskEvent.QUEUED): TaskStatus.QUEUED,
+    (TaskStatus.LAST_CALL, TaskEvent.QUEUED): TaskStatus.QUEUED,
+    (TaskStatus.HUMAN, TaskEvent.QUEUED): TaskStatus.QUEUED,
+    (TaskStatus.QUEUED, TaskEvent.LATE): TaskStatus.QUEUED,
+    (TaskStatus.HELD, TaskEvent.ACCEPTED): TaskStatus.MERGING,
+    (TaskStatus.DISPATCHED, TaskEvent.LATE): TaskStatus.LAST_CALL,
+    (TaskStatus.MERGING, TaskEvent.LATE): TaskStatus.MERGING,
+    (TaskStatus.LAST_CALL, TaskEvent.LATE): TaskStatus.VOIDED,
+    (TaskStatus.HUMAN, TaskEvent.LATE): TaskStatus.VOIDED,
+    (TaskStatus.ASKING, TaskEvent.LATE): TaskStatus.DISPATCHED,
+    (TaskStatus.VOIDED, TaskEvent.LATE): TaskStatus.VOIDED,
+    **{
+        (status, TaskEvent.GIVEN_UP): TaskStatus.VOIDED for status in _OPEN if status is not TaskStatus.VOIDED
+    },
+    **{(status, event): to for status in _OPEN for event, to in _ANSWERED.items()},
+    (TaskStatus.DONE, TaskEvent.NEXT_ROUND): TaskStatus.DISPATCHED,
+    (TaskStatus.FAILED, TaskEvent.NEXT_ROUND): TaskStatus.DISPATCHED,
 }
 """What is missing here is ignored: logs hold facts that come late or twice."""
 

@@ -15,8 +15,8 @@ from codeconvoy.schemas.job.state import (
     NEVER,
     NO_TURN,
     TRANSITIONS,
-    Happening,
     JobState,
+    TaskEvent,
     TaskState,
     TaskStatus,
     Unit,
@@ -26,7 +26,7 @@ from codeconvoy.schemas.job.state import (
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
-from codeconvoy.schemas.persistent_map import Draft
+from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
 from codeconvoy.schemas.tasks import EditWork, MergeWork, ReleaseWork, Task, TestWork, Work
 from codeconvoy.schemas.topics import partition_of
@@ -85,7 +85,7 @@ class Step:
         self.job = job
         """Plain fields are changed here; what follows is put into it in the end."""
         self.commands: list[Command] = []
-        self.tasks, self.units = Draft(job.tasks), Draft(job.units)
+        self.tasks, self.units = MapBuilder(job.tasks), MapBuilder(job.units)
         self.deadlines, self.tally = job.deadlines, job.tally
         self.open_tasks, self.open_units = job.open_tasks, job.open_units
         self.affected: list[str] = []
@@ -170,10 +170,10 @@ class Step:
         self.change(turns={**turns, task.role: turn + 1})
         return turn
 
-    def move(self, state: TaskState, happening: Happening, **fields: Any) -> TaskState | None:
+    def move(self, state: TaskState, event: TaskEvent, **fields: Any) -> TaskState | None:
         """Take a task where the table has it, with these fields too; None if it ignores what has happened.
         If the task is open then, its wait begins anew."""
-        status = TRANSITIONS.get((state.status, happening))
+        status = TRANSITIONS.get((state.status, event))
         if status is None:
             return None
         deadline = self.no_deadline_yet if status.is_open else 0
@@ -236,7 +236,7 @@ class Step:
             )
             state = msgspec.structs.replace(state, changed=earlier.changed, votes=(veto,) * bool(veto.voter))
             if earlier.is_done:
-                self.move(state, Happening.LANDED, change=self.job.change, delivered=task.last_message)
+                self.move(state, TaskEvent.LANDED, change=self.job.change, delivered=task.last_message)
                 return
         self.put_task(state)
         self.commands.append(Dispatch(state.task))
@@ -249,11 +249,11 @@ class Step:
         """Dispatch the next round of a task, with the reason why the last one was not enough."""
         self.count(reworks=1)
         state = self._next_round(state, why)
-        again = self.move(state, Happening.AGAIN, merge=None, strategy=strategy, result=None, reason=why)
+        again = self.move(state, TaskEvent.NEXT_ROUND, merge=None, strategy=strategy, result=None, reason=why)
         if again is not None and strategy is Strategy.LAST_WRITER_WINS:
-            again = self.move(again, Happening.CONFLICT, reminders=0)
+            again = self.move(again, TaskEvent.MERGE_BEGUN, reminders=0)
         assert again is not None, "no round is begun before the last one was answered"
-        self.commands.append(Dispatch(queued(again)))
+        self.commands.append(Dispatch(task_for_worker(again)))
 
     def send_messages(self, state: TaskState) -> None:
         """Dispatch the next round of a task for its new messages."""
@@ -263,13 +263,13 @@ class Step:
             task = msgspec.structs.replace(state.task, work=work, terms=terms)
             state = msgspec.structs.replace(state, task=task)
         state = self._next_round(state, None)
-        self.move(state, Happening.AGAIN, merge=None, strategy=None, result=None, reason="", troubles=())
+        self.move(state, TaskEvent.NEXT_ROUND, merge=None, strategy=None, result=None, reason="", troubles=())
         self.commands.append(Dispatch(state.task))
 
     def ask_person(self, state: TaskState, why: str) -> None:
         """Let a person resolve a task's conflict, in a round of its own."""
         state = self._next_round(state, why)
-        self.move(state, Happening.ASK, strategy=Strategy.HUMAN, result=None, reason=why)
+        self.move(state, TaskEvent.NEEDS_PERSON, strategy=Strategy.HUMAN, result=None, reason=why)
 
     def _next_round(self, state: TaskState, why: str | None) -> TaskState:
         task, work = state.task, state.task.work
@@ -327,7 +327,7 @@ class Step:
 
     def hold(self, task_id: str) -> None:
         """Let a task whose dispatch was removed wait, without a deadline of its own."""
-        waiting = self.move(self.tasks[task_id], Happening.HOLD)
+        waiting = self.move(self.tasks[task_id], TaskEvent.BLOCKED)
         assert waiting is not None, "the task was dispatched in this step"
         self.put_task(msgspec.structs.replace(waiting, deadline=NEVER))
 
@@ -335,18 +335,18 @@ class Step:
         """Dispatch a task if it still waits. Its agent sees what has landed in the meantime."""
         state = self.tasks[task_id]
         task = msgspec.structs.replace(state.task, after=self.job.change)
-        if self.move(state, Happening.START, task=task) is None:
+        if self.move(state, TaskEvent.STARTED, task=task) is None:
             return False
         self.commands.append(Dispatch(task))
         return True
 
     def abandon(self, task_id: str) -> None:
         """Void a waiting task, because its job is ending."""
-        if (voided := self.move(self.tasks[task_id], Happening.GIVE_UP, reason=self.job.reason)) is not None:
+        if (voided := self.move(self.tasks[task_id], TaskEvent.GIVEN_UP, reason=self.job.reason)) is not None:
             self.void(voided)
 
 
-def queued(state: TaskState) -> Task:
+def task_for_worker(state: TaskState) -> Task:
     """A task as its worker gets it: the merge of its proposal, if that is waited for. If its last proposal is
     accepted, or is to land over whatever has changed, a merge worker proposes it again."""
     task, former, begun = state.task, state.task.former, state.merge

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.stages import advance
-from codeconvoy.schemas.job.state import Happening, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus, MessageSent
@@ -122,7 +122,7 @@ def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
         _leave_unanswered(step, replace(state, question=question))
     else:
         task = replace(task, round=task.round + 1, work=replace(work, questions=question.number))
-        step.move(state, Happening.QUESTION, task=task, question=question, merge=None, strategy=None)
+        step.move(state, TaskEvent.ASKED, task=task, question=question, merge=None, strategy=None)
         step.change(has_questions=True)
 
 
@@ -149,5 +149,5 @@ def give_up_questions(step: Step) -> None:
 
 def _leave_unanswered(step: Step, state: TaskState) -> None:
     assert state.question is not None, "the task has asked"
-    step.move(state, Happening.FAIL, reason=f"its question has no answer: {state.question.text}")
+    step.move(state, TaskEvent.FAILED, reason=f"its question has no answer: {state.question.text}")
     advance(step, state.unit)

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.job.state import Happening, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobStatus, VoteCast
 from codeconvoy.schemas.results import Reviewed
@@ -53,7 +53,9 @@ def ask_arbiter(step: Step, reviews: Sequence[TaskState]) -> str:
         own = replace(task, task_id=task_id, role=role, round=1, work=work)
         # The person decides on the version that the reviewers saw.
         seen = min(state.change for state in reviews if state.status is TaskStatus.DONE)
-        step.move(TaskState(task=own, unit=first.unit, author=first.author, change=seen), Happening.ASK)
+        step.move(
+            TaskState(task=own, unit=first.unit, author=first.author, change=seen), TaskEvent.NEEDS_PERSON
+        )
     else:
         step.send(task_id, role, task.path, work, unit=first.unit, goal=task.goal, author=first.author)
     return task_id
@@ -79,4 +81,4 @@ def on_vote_cast(step: Step, fact: VoteCast) -> TaskState | None:
     step.count(approvals=fact.approved, rejections=not fact.approved)
     if step.job.status is JobStatus.RUNNING:
         step.change(deadline=step.no_deadline_yet)  # the wait for a person does not use up the job's time
-    return step.move(state, Happening.LANDED, result=vote)
+    return step.move(state, TaskEvent.LANDED, result=vote)

@@ -27,7 +27,7 @@ from codeconvoy.schemas.events import Consistency, Entry, Strategy, Tried
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, first_names, last_lines
 from codeconvoy.schemas.gate_records import Basis, CheckFailed, GateRecord
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.persistent_map import Draft
+from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import (
     IN_GIT,
     NOT_QUEUED,
@@ -146,7 +146,7 @@ def _on_open_round(
             return _on_proposed(workspace, record, known, payload, offset)
 
 
-class Needs(NamedTuple):
+class RequiredKeys(NamedTuple):
     """The keys of a workspace's maps that deciding a record looks at, or changes."""
 
     files: frozenset[str] = frozenset()
@@ -155,22 +155,22 @@ class Needs(NamedTuple):
     jobs: frozenset[str] = frozenset()
 
 
-def needs(record: ProposalRecord) -> Needs:
+def required_keys(record: ProposalRecord) -> RequiredKeys:
     """Return the parts of the workspace that must be in memory to fold a record."""
     payload, job, task = record.payload, frozenset((record.job_id,)), frozenset((record.task_id,))
     match payload:
         case WorkspaceOpened(files=files):
             paths = [listed.path for listed in files]
-            return Needs(frozenset(paths), _names(paths))
+            return RequiredKeys(frozenset(paths), _names(paths))
         case Close(judged=judged, tasks=tasks):
-            return Needs(frozenset(one.path for one in judged), rounds=frozenset(tasks), jobs=job)
+            return RequiredKeys(frozenset(one.path for one in judged), rounds=frozenset(tasks), jobs=job)
         case Proposed(edits=edits, carried=carried, reads=reads, earlier=earlier):
             paths = [edit.path for edit in edits]
             seen = (*reads, *(read.path for read in earlier), *(one.path for one in carried))
             known = frozenset((*paths, *seen))
-            return Needs(known, _names(paths), task, job)
+            return RequiredKeys(known, _names(paths), task, job)
         case _:
-            return Needs(rounds=task, jobs=job)
+            return RequiredKeys(rounds=task, jobs=job)
 
 
 def _names(paths: Iterable[str]) -> frozenset[str]:
@@ -340,7 +340,7 @@ def _accept(
         )
     if not is_gated or proposed.stamp is not None or not (changed := _changed(workspace, proposed)):
         return _land(workspace, record, known, proposed, offset)
-    _update_names(Draft(workspace.names), changed, is_in_git=False)
+    _update_names(MapBuilder(workspace.names), changed, is_in_git=False)
     if known.queued != NOT_QUEUED:  # the gate has found a conflict with an earlier head
         return workspace, IGNORED
     queued = msgspec.structs.replace(known, queued=offset)
@@ -365,7 +365,7 @@ def _land(
     """
     changed = _changed(workspace, proposed)
     number = workspace.changes + bool(changed)
-    names, files = Draft(workspace.names), Draft(workspace.files)
+    names, files = MapBuilder(workspace.names), MapBuilder(workspace.files)
     _update_names(names, changed, is_in_git=bool(proposed.commit))
     for path, before, after in changed:
         same = before is not None and after is not None and before.blob == after.blob
@@ -584,7 +584,7 @@ def _open(workspace: Workspace, opened: WorkspaceOpened) -> tuple[Workspace, Ver
     if not is_next or left <= 0:
         done = base is not None and not base.missing
         return workspace, Verdict(_answer(workspace, AnswerKind.LANDED, "") if done else None, is_repeat=True)
-    names, files = Draft(workspace.names), Draft(workspace.files)
+    names, files = MapBuilder(workspace.names), MapBuilder(workspace.files)
     for listed in opened.files:
         if (files.get(listed.path) or NO_FILE).entry is None:
             files.put(listed.path, File(entry=listed.entry, change=0))

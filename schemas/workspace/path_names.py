@@ -11,7 +11,7 @@ from unicodedata import ucd_3_2_0
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.persistent_map import Draft
+from codeconvoy.schemas.persistent_map import MapBuilder
 
 
 class Spelling(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -22,7 +22,7 @@ class Spelling(msgspec.Struct, frozen=True, array_like=True, gc=False):
     is_file: bool
 
 
-Names = Draft[tuple[Spelling, ...]]
+Names = MapBuilder[tuple[Spelling, ...]]
 """The spellings of each path and directory, by `folded` path."""
 
 

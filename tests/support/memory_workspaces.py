@@ -11,7 +11,7 @@ import msgspec
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed, StoredResult
-from codeconvoy.schemas.workspace.landing import Needs, Verdict, fold
+from codeconvoy.schemas.workspace.landing import RequiredKeys, Verdict, fold
 from codeconvoy.schemas.workspace.state import Round, Workspace
 from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.projection import workspace_fields
@@ -130,7 +130,7 @@ class MemoryWorkspaces:
     async def round(self, workspace: str, task_id: str) -> Round:
         return self.workspace.round(task_id)
 
-    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+    async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
         fields = workspace_fields.dump(None, self.workspace)
 
         async def read(names: Sequence[str]) -> Sequence[bytes | None]:

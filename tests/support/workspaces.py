@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from codeconvoy.schemas.events import Consistency, Entry, Mode, Strategy
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.persistent_map import Draft
+from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import (
     Edit,
     Listed,
@@ -84,7 +84,7 @@ class ProposalLog:
 
 def names_of(workspace: Workspace) -> set[Spelling]:
     """The names that follow from the files."""
-    names = Draft(Workspace(name="").names)
+    names = MapBuilder(Workspace(name="").names)
     for path, file in workspace.files.items():
         if file.entry is not None:
             count_name(names, path, 1)

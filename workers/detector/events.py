@@ -20,7 +20,7 @@ from codeconvoy.schemas.events import (
 )
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.results import Reviewed, Tested, Worked
-from codeconvoy.schemas.workspace.landing import Changed, Verdict, moved_files, needs
+from codeconvoy.schemas.workspace.landing import Changed, Verdict, moved_files, required_keys
 from codeconvoy.schemas.workspace.state import Workspace
 
 MAX_READS = 100
@@ -44,7 +44,7 @@ def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offse
     if verdict.is_repeat:
         return
     # Of other files than the record names, the detector may have nothing in memory.
-    known = needs(record).files
+    known = required_keys(record).files
     make = partial(_event, record, answer.change if answer else before.changes, before, known, offset)
     if answer is None:
         if conflict is not None:

@@ -18,7 +18,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import IN_GIT, UNKNOWN_START, ProposalRecord, StoredResult
 from codeconvoy.schemas.results import Imported, Published
-from codeconvoy.schemas.workspace.landing import Changed, Needs
+from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys
 from codeconvoy.schemas.workspace.state import NEW_GATE, Base, GateState, Round, Workspace
 
 
@@ -154,7 +154,7 @@ class Workspaces(Protocol):
         """The latest round of a task that `proposals` knows, with its answer if it has one."""
         ...
 
-    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+    async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
         """Add the parts that a workspace's state lacks for folding a record, as they are now."""
         ...
 

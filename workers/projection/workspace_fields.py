@@ -18,7 +18,7 @@ import msgspec
 
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
-from codeconvoy.schemas.workspace.landing import Needs, needs
+from codeconvoy.schemas.workspace.landing import RequiredKeys, required_keys
 from codeconvoy.schemas.workspace.path_names import Spelling
 from codeconvoy.schemas.workspace.state import (
     NEW_GATE,
@@ -46,7 +46,7 @@ class _Part(NamedTuple):
     """One of a workspace's maps."""
 
     name: str
-    """The field of `Workspace` and of `Needs`."""
+    """The field of `Workspace` and of `RequiredKeys`."""
     prefix: str
     kind: Any
     absent: Any
@@ -141,12 +141,14 @@ async def load_for(
     proposals: ReadAhead[ProposalRecord], wanted: Mapping[str, Wanted[Workspace]], read: ReadFields
 ) -> Mapping[str, Workspace]:
     """Read what workspaces of one partition lack for the records that are folded next: see `FoldConsumer`."""
-    asked = {name: (one.state, [*map(needs, proposals.peek(one.records))]) for name, one in wanted.items()}
+    asked = {
+        name: (one.state, [*map(required_keys, proposals.peek(one.records))]) for name, one in wanted.items()
+    }
     return await load(asked, read)
 
 
 async def load(
-    wanted: Mapping[str, tuple[Workspace | None, Sequence[Needs]]], read: ReadFields
+    wanted: Mapping[str, tuple[Workspace | None, Sequence[RequiredKeys]]], read: ReadFields
 ) -> Mapping[str, Workspace]:
     """Read what workspaces of one partition lack for some records.
 
@@ -188,7 +190,7 @@ async def load(
     return loaded
 
 
-def _missing(part: _Part, known: Workspace | None, needs: Sequence[Needs]) -> list[str]:
+def _missing(part: _Part, known: Workspace | None, needs: Sequence[RequiredKeys]) -> list[str]:
     """The keys of one of its maps that the workspace lacks."""
     there = getattr(known, part.name) if known is not None else {}
     return sorted({key for one in needs for key in getattr(one, part.name) if key not in there})

@@ -9,7 +9,7 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.schemas.workspace.landing import Needs
+from codeconvoy.schemas.workspace.landing import RequiredKeys
 from codeconvoy.schemas.workspace.state import File, Round, Workspace
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.projection import workspace_fields as ws
@@ -116,7 +116,7 @@ class StoredWorkspaces(Workspaces):
         return ws.round_in(raw)
 
     @override
-    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+    async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
         name = workspace.name
         return (await ws.load({name: (workspace, [needs])}, partial(self._read, name))).get(name, workspace)
 

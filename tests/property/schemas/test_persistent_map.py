@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap, PersistentQueue
+from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 
 KEYS = st.integers(0, 30).map(str)
 CHANGE = st.dictionaries(KEYS, st.one_of(st.none(), st.integers()), max_size=4)
@@ -31,7 +31,6 @@ def test_it_is_a_dict_of_which_every_version_stays(
         versions.append((now, as_dict))
     for version, expected in versions:
         assert list(version.items()) == list(expected.items())
-        assert list(version.latest()) == list(reversed(expected.items()))
         assert list(version) == list(expected)
         assert list(version.values()) == list(expected.values())
         assert version == expected
@@ -67,26 +66,6 @@ def test_a_small_change_of_a_large_map_is_found_without_looking_at_all_of_it() -
     after = before.updated({"7": object()}).updated({"7": object(), "new": object()})
     assert set(after.changed_since(before)) == {"7", "new"}
     assert after._dict is large, "the large dict was copied"
-
-
-@given(st.lists(KEYS, max_size=5), st.lists(st.one_of(st.none(), KEYS), max_size=60))
-def test_a_queue_gives_back_in_order_what_was_put_in(start: list[str], steps: list[str | None]) -> None:
-    """A step is an item to be added, or None: take the first out."""
-    now, as_list = PersistentQueue(start), list(start)
-    versions = [(now, list(as_list))]
-    for step in steps:
-        if step is not None:
-            now, as_list = now.pushed(step), [*as_list, step]
-        elif as_list:
-            now, as_list = now.without_first(), as_list[1:]
-        versions.append((now, list(as_list)))
-    for version, expected in versions:
-        assert list(version) == expected
-        assert len(version) == len(expected)
-        assert version.first == (expected[0] if expected else None)
-        assert version.last == (expected[-1] if expected else None)
-        assert version == PersistentQueue(expected)
-        assert hash(version) == hash(PersistentQueue(expected))
 
 
 PAIRS = st.tuples(st.integers(0, 9), KEYS)

@@ -16,7 +16,7 @@ from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import Basis, Stamp
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
-from codeconvoy.schemas.workspace.landing import Changed, Needs, fold, needs
+from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys, fold, required_keys
 from codeconvoy.schemas.workspace.state import QueueEntry, Round, Workspace
 from codeconvoy.workers.projection.contents import contents_of
 from codeconvoy.workers.projection.projector import change_of
@@ -64,7 +64,7 @@ class Stack(Workspaces):
     async def push(self, item: Stacked) -> "Stack | None":
         """Return the stack with one more proposal; None if the fold would not land it there."""
         record = item.dequeued(Stamp(head=self.state.changes, batch="", position=1, size=1))
-        state, verdict = fold(await self.load(self.state, needs(record)), record, IN_GIT)
+        state, verdict = fold(await self.load(self.state, required_keys(record)), record, IN_GIT)
         if verdict.is_repeat or verdict.answer is None or verdict.answer.kind is not AnswerKind.LANDED:
             return None
         change = change_of(record, verdict, IN_GIT)
@@ -95,7 +95,7 @@ class Stack(Workspaces):
 
     @override
     async def entries(self, workspace: str, paths: Sequence[str]) -> Snapshot:
-        state = await self.load(self.state, Needs(files=frozenset(paths)))
+        state = await self.load(self.state, RequiredKeys(files=frozenset(paths)))
         files = ((path, state.file(path)) for path in paths)
         seen = {path: SeenFile(path, file.entry, file.change, file.offset) for path, file in files}
         return Snapshot(state.changes, seen)
@@ -133,7 +133,7 @@ class Stack(Workspaces):
         return await self.below.versions(workspace, path)
 
     @override
-    async def load(self, workspace: Workspace, needs: Needs) -> Workspace:
+    async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
         return await self.below.load(workspace, needs)
 
     @override

@@ -10,7 +10,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import MERGE_ROLE
 from codeconvoy.schemas.proposals import MergeTry, ProposalRecord, Proposed
 from codeconvoy.schemas.tasks import MergeWork, Task
-from codeconvoy.schemas.workspace.landing import moved_files, needs, needs_merge, strategies_of
+from codeconvoy.schemas.workspace.landing import moved_files, needs_merge, required_keys, strategies_of
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.tasks.gate.stack import Stack, Stacked
@@ -50,7 +50,7 @@ async def stack_queue(
 
 async def _merge_onto(stack: Stack, item: Stacked, files: FileReader, records: Records) -> Stack | None:
     """Return the stack with a proposal on top; None if its strategies give no form that would land."""
-    state = await stack.load(stack.state, needs(item.record))
+    state = await stack.load(stack.state, required_keys(item.record))
     stack = replace(stack, state=state)
     if not needs_merge(state, state.round(item.entry.task_id), item.proposed):
         return await stack.push(item)

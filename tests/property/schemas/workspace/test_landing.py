@@ -19,7 +19,7 @@ from codeconvoy.schemas.proposals import (
     Void,
 )
 from codeconvoy.schemas.results import Checked
-from codeconvoy.schemas.workspace.landing import Verdict, fold, needs
+from codeconvoy.schemas.workspace.landing import Verdict, fold, required_keys
 from codeconvoy.schemas.workspace.state import Workspace
 from tests.support.proposal_logs import JOBS, logs
 from tests.support.workspaces import ProposalLog, edit, live_names, names_of, proposed, record
@@ -103,7 +103,7 @@ def test_a_record_that_repeats_changes_nothing_and_folding_again_gives_the_same(
 def test_a_record_names_all_that_deciding_it_looks_at(log: ProposalLog) -> None:
     whole = Workspace(name=log.workspace.name)
     for offset, added in enumerate(log.records):
-        wanted = needs(added)
+        wanted = required_keys(added)
         part = msgspec.structs.replace(
             whole,
             files=PersistentMap({path: file for path, file in whole.files.items() if path in wanted.files}),

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from codeconvoy.schemas.workspace.landing import fold, needs
+from codeconvoy.schemas.workspace.landing import fold, required_keys
 from codeconvoy.schemas.workspace.state import NO_FILE, NO_ROUND, OPEN, Workspace
 from codeconvoy.workers.projection import workspace_fields
 from tests.support.proposal_logs import logs
@@ -39,10 +39,10 @@ def test_a_workspace_that_is_loaded_in_parts_is_folded_as_one_in_memory(
     async def fold_in_parts() -> None:
         kept = None
         for offset, (record, verdict) in enumerate(zip(log.records, log.verdicts, strict=True)):
-            loaded = await workspace_fields.load({name: (kept, [needs(record)])}, stored.read)
+            loaded = await workspace_fields.load({name: (kept, [required_keys(record)])}, stored.read)
             before = loaded.get(name, kept)
             assert before is not None
-            assert await workspace_fields.load({name: (before, [needs(record)])}, stored.read) == {}
+            assert await workspace_fields.load({name: (before, [required_keys(record)])}, stored.read) == {}
             after, found = fold(before, record, offset)
             assert found == verdict
             stored.write(before, after)
@@ -57,7 +57,7 @@ def test_a_workspace_that_is_loaded_in_parts_is_folded_as_one_in_memory(
 def test_what_is_not_there_is_remembered_and_never_written() -> None:
     stored = Hash()
     record = ProposalLog({"a": b"1"}).records[0]
-    loaded = asyncio.run(workspace_fields.load({"w": (None, [needs(record)])}, stored.read))["w"]
+    loaded = asyncio.run(workspace_fields.load({"w": (None, [required_keys(record)])}, stored.read))["w"]
     assert dict(loaded.files) == {"a": NO_FILE}
     assert dict(loaded.names) == {"a": ()}
     assert set(loaded.rounds.values()) <= {NO_ROUND}

@@ -210,7 +210,7 @@ class ComponentMaker:
 
         def make() -> PoolEngine:
             return PoolEngine(
-                handler(), context, topic, attempts, limits, fleet.redact, leases, self._hurry, pause.hold
+                handler(), context, topic, attempts, leases, limits, fleet.redact, self._hurry, pause.hold
             )
 
         return partial(_restarting, role, make, health, fleet.redact)

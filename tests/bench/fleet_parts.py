@@ -28,6 +28,7 @@ from tests.bench.load import PARTITIONS
 from tests.bench.stub_agents import installed
 from tests.bench.user import CONVOY
 from tests.support import fleets
+from tests.support.fakes.engine_stores import NoLeases
 from tests.support.services import erase_prefix
 
 
@@ -105,4 +106,6 @@ async def run_pool(fleet: Fleet, role: str, handler: Handler, slots: int, stop: 
         health=Health(time.monotonic),
     )
     attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, group)
-    await PoolEngine(handler, context, fleet.topics.tasks(role), attempts, PoolLimits(slots=slots)).run(stop)
+    await PoolEngine(
+        handler, context, fleet.topics.tasks(role), attempts, NoLeases(), PoolLimits(slots=slots)
+    ).run(stop)

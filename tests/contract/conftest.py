@@ -3,8 +3,8 @@
 import pytest
 
 from codeconvoy.workers.bus.kafka.bus import KafkaBus
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from tests.contract.worlds import World
+from tests.support.fakes.bus import MemoryBus
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -15,12 +15,12 @@ from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES
 from codeconvoy.workers.bus.dead_letter import HEADER
 from codeconvoy.workers.bus.protocol import Bus, Outgoing, Producer, Reader, Record, TopicPartition
 from codeconvoy.workers.bus.tracing import OFF, Headers, Tracing
-from codeconvoy.workers.engine.crash_counts import MemoryAttempts
 from codeconvoy.workers.engine.handler import PoolLimits
 from codeconvoy.workers.engine.health import Health
 from codeconvoy.workers.engine.leases import Leases
 from codeconvoy.workers.engine.pool_engine import PoolEngine
 from tests.contract.worlds import PARTITIONS, SECONDS, World, context_on, read_all
+from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
 
 CODEC = Codec.create()
 LIMITS = PoolLimits(slots=8, drain_seconds=0.3, retry_seconds=0.2, look_seconds=0.2, idle_poll_seconds=0.1)
@@ -126,7 +126,7 @@ class Place:
     attempts: MemoryAttempts = field(default_factory=MemoryAttempts)
     fails: Callable[[Sequence[Outgoing]], Exception | None] = lambda outputs: None
     tracing: Tracing = OFF
-    leases: Leases | None = None
+    leases: Leases = field(default_factory=NoLeases)
 
     @asynccontextmanager
     async def engine(
@@ -140,7 +140,7 @@ class Place:
         producer = bus.producer
         bus.producer = lambda client_id: Failing(producer(client_id), self.fails)  # type: ignore[method-assign]
         context = context_on(bus, f"{self.source}.group", self.letters, health=health, tracing=self.tracing)
-        engine = PoolEngine(work, context, self.source, self.attempts, limits, hide, self.leases, hurry)
+        engine = PoolEngine(work, context, self.source, self.attempts, self.leases, limits, hide, hurry)
         stop = stop or asyncio.Event()
         running = asyncio.create_task(engine.run(stop))
         try:

@@ -14,9 +14,10 @@ import pytest
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.engine.crash_counts import UNSUSPECTED
-from codeconvoy.workers.engine.leases import Lease, MemoryLeases
+from codeconvoy.workers.engine.leases import Lease
 from tests.contract.pool_engines import LIMITS, Place, Work, place_in, until, until_true
 from tests.contract.worlds import PARTITIONS, World, run
+from tests.support.fakes.engine_stores import MemoryLeases
 
 QUICK = replace(LIMITS, slots=PARTITIONS, renew_seconds=0.02, grace_seconds=0.0, lease_seconds=1_000)
 PATIENT = replace(QUICK, grace_seconds=1_000)

@@ -18,7 +18,7 @@ from codeconvoy.workers.repo_map.mapper import KnownOutlines, Mapper, MapStore, 
 from codeconvoy.workers.repo_map.outline import Outline
 from codeconvoy.workers.repo_map.repo_map import RepoMap, show
 from tests.contract.worlds import run
-from tests.support.memory_workspaces import MemoryWorkspaces
+from tests.support.fakes.workspaces import MemoryWorkspaces
 from tests.support.task_world import TaskWorld, a_task
 
 FILES = {

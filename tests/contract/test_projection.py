@@ -41,7 +41,7 @@ from codeconvoy.workers.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.store.partition_state import MemoryStore, RedisStore, StateStore
 from tests.contract.pool_engines import until
 from tests.contract.worlds import PARTITIONS, World, context_on, run
-from tests.support.memory_blobs import MemoryBlobs
+from tests.support.fakes.blobs import MemoryBlobs
 from tests.support.workspaces import WORKSPACE, edit, proposed, record
 
 pytestmark = pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True)

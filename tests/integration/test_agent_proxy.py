@@ -25,8 +25,8 @@ from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
 from tests.support.agent_model import DONE, editor
 from tests.support.coding_agents import Ended, bridge, claude_argv, codex_argv, installed_agents, run_agent
+from tests.support.fakes.budget_log import Log
 from tests.support.llm_server import ModelServer, status
-from tests.support.memory_budget_log import Log
 
 pytestmark = pytest.mark.agents
 

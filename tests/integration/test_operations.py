@@ -32,12 +32,12 @@ from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics, partition_of
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.projection.projector import WORKSPACES
 from codeconvoy.workers.projection.workspace_fields import file_field, head_field, head_in
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from tests.support.fakes.bus import MemoryBus
 from tests.support.waits import WAIT_SECONDS
 from tests.support.workspaces import edit, proposed, record
 

@@ -17,6 +17,7 @@ from codeconvoy.workers.engine.lanes import Job, Lane, Lanes
 from codeconvoy.workers.engine.pool_engine import PoolEngine
 from tests.simulation.engine_world import WENT_ON
 from tests.simulation.world import NEVER, Engines
+from tests.support.fakes.engine_stores import NoLeases
 
 Offers = Mapping[TopicPartition, Committed | None]
 
@@ -104,7 +105,7 @@ class NoTombstone(PoolEngine):
     """Forgets a key while its task still runs. It gets no lease, which would hide that."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **{**kwargs, "leases": None})
+        super().__init__(*args, **{**kwargs, "leases": NoLeases()})
 
     async def _leave(self, partitions: Sequence[int], seconds: float | None) -> None:
         self._lanes.clear(partitions)

@@ -13,11 +13,11 @@ from random import Random
 from typing import Any
 
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.engine.crash_counts import At, Attempt, Attempts
 from codeconvoy.workers.engine.leases import Lease, Leases
 from codeconvoy.workers.store.partition_state import Loaded, MemoryStore, StateStore, Write
 from tests.simulation.services import Notes
+from tests.support.fakes.bus import MemoryBus
 
 CURRENT: ContextVar["SimProcess | None"] = ContextVar("process", default=None)
 """The process whose code runs."""

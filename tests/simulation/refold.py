@@ -9,12 +9,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from codeconvoy.schemas.errors import Undecodable
-from codeconvoy.workers.bus.memory.broker import MemoryBroker
 from codeconvoy.workers.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer
 from codeconvoy.workers.engine.fold_partition import LAST
 from codeconvoy.workers.engine.recent_outputs import PREFIX as SENT
 from codeconvoy.workers.store.partition_state import LIVE, OFFSET, MemoryStore
+from tests.support.fakes.broker import MemoryBroker
 
 DUE = "!due:"
 MAX_SHOWN = 3

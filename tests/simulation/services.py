@@ -9,12 +9,11 @@ from collections.abc import Callable, Iterable
 from copy import deepcopy
 from random import Random
 
-from codeconvoy.workers.bus.memory.broker import ConsumerGroup, LogEntry, MemoryBroker
 from codeconvoy.workers.bus.protocol import Committed, Outgoing, Record, TopicPartition
-from codeconvoy.workers.engine.crash_counts import MemoryAttempts
 from codeconvoy.workers.engine.done_offsets import decode
-from codeconvoy.workers.engine.leases import MemoryLeases
 from codeconvoy.workers.store.partition_state import MemoryStore
+from tests.support.fakes.broker import ConsumerGroup, LogEntry, MemoryBroker
+from tests.support.fakes.engine_stores import MemoryAttempts, MemoryLeases
 
 Held = tuple[str, TopicPartition]
 """A partition, as a group holds it."""

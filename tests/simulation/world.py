@@ -18,7 +18,6 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.bus.protocol import Outgoing, Producer, TopicPartition
 from codeconvoy.workers.engine.context import EngineContext
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits, Observer
@@ -32,6 +31,7 @@ from tests.simulation.deliveries import Deliveries, RecordingHandler
 from tests.simulation.loop import SimulationLoop
 from tests.simulation.process import CURRENT, Killed, SimProcess, Weather
 from tests.simulation.services import Notes, SimState, WatchedBroker
+from tests.support.fakes.bus import MemoryBus
 
 RESTART_SECONDS = 8.0
 STOP_SECONDS = 60.0
@@ -317,7 +317,7 @@ class World(ABC):
         notes, topic = self.notes.setdefault(process.kind, Notes()), self.topics.tasks(process.kind)
         recording = RecordingHandler(self.deliveries, process, context.group, limits.slots, handler, notes)
         return self.engines.pool(
-            recording, context, topic, process.attempts(notes), limits, leases=process.leases(notes)
+            recording, context, topic, process.attempts(notes), limits=limits, leases=process.leases(notes)
         )
 
     def _context(self, process: SimProcess, name: str, group: str) -> EngineContext:

@@ -16,7 +16,7 @@ from codeconvoy.workers.tasks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.gate.gate import Gate
 from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.gate.search import CheckRun
-from tests.support.memory_workspaces import NAME
+from tests.support.fakes.workspaces import NAME
 from tests.support.task_world import Files, TaskWorld
 
 LIMIT_SECONDS = 1_000

@@ -34,7 +34,7 @@ from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.tasks.git.git_tasks import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
-from tests.support.memory_workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
+from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
 
 CODEC = Codec.create()
 

@@ -22,12 +22,10 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.engine.context import EngineContext
-from codeconvoy.workers.engine.crash_counts import MemoryAttempts
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits
 from codeconvoy.workers.engine.fold_engine import FoldEngine
 from codeconvoy.workers.engine.handler import PoolLimits
@@ -55,7 +53,9 @@ from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
 from codeconvoy.workers.tasks.task_handler import TaskHandler
-from tests.support.memory_blobs import MemoryBlobs
+from tests.support.fakes.blobs import MemoryBlobs
+from tests.support.fakes.bus import MemoryBus
+from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
 from tests.support.offline_fleet import OfflineFleet
 from tests.support.waits import WAIT_SECONDS
 
@@ -221,7 +221,7 @@ class MemoryFleet:
     def _pool(self, role: str) -> PoolEngine:
         limits = PoolLimits(poll_seconds=TURN_SECONDS, beat_seconds=TURN_SECONDS, retry_seconds=TURN_SECONDS)
         context, topic = self._context(f"worker.{role}"), self.topics.tasks(role)
-        return PoolEngine(self._handler(role), context, topic, MemoryAttempts(), limits)
+        return PoolEngine(self._handler(role), context, topic, MemoryAttempts(), NoLeases(), limits)
 
     async def settle(self, without: str = "") -> None:
         """Until every fold has read the end of its topic, and none has written more meanwhile."""

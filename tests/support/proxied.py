@@ -23,9 +23,9 @@ from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
+from tests.support.fakes.budget_log import Log
 from tests.support.llm_server import Asked, ModelServer
 from tests.support.llm_shapes import APIS
-from tests.support.memory_budget_log import Log
 from tests.support.waits import WAIT_SECONDS
 
 KEY = "sk-the-real-key-0123456789abcdef"

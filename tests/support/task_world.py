@@ -22,7 +22,7 @@ from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
-from tests.support.memory_workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
+from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
 from tests.support.workspaces import ProposalLog
 
 Files = Mapping[str, bytes | None]

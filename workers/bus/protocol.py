@@ -1,4 +1,4 @@
-"""The bus: consumers, producers and readers of topics, as both Kafka and the bus in memory provide them.
+"""The bus: consumers, producers and readers of topics. Kafka provides them, and so does the tests' fake.
 
 One contract suite (`tests/contract`) runs on both. All calls are coroutines of one event loop;
 the Kafka bus keeps its Consumer on one thread of its own, since confluent-kafka gates calls from

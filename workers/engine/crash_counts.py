@@ -85,28 +85,6 @@ class Attempts(Protocol):
         ...
 
 
-class MemoryAttempts(Attempts):
-    """Starts in memory, which outlive the processes of a simulation."""
-
-    def __init__(self) -> None:
-        self._notes: dict[At, Attempt] = {}
-
-    @override
-    async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
-        found = {at: self._notes[at] for at in starts if at in self._notes}
-        self._notes |= {at: UNSUSPECTED for at in starts if at not in found}
-        return found
-
-    @override
-    async def note(self, at: At, attempt: Attempt) -> None:
-        self._notes[at] = attempt
-
-    @override
-    async def strike_out(self, done: Sequence[At]) -> None:
-        for at in done:
-            self._notes.pop(at, None)
-
-
 class RedisAttempts(Attempts):
     """Starts in Redis, a hash a partition."""
 

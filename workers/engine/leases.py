@@ -52,52 +52,6 @@ class Leases(Protocol):
         ...
 
 
-class MemoryLeases(Leases):
-    """Leases in memory, which outlive the processes of a simulation."""
-
-    def __init__(self) -> None:
-        self._owners: dict[int, str] = {}
-        self._leases: dict[int, dict[str, Lease]] = {}
-
-    @override
-    async def take(self, partition: int, owner: str) -> Mapping[str, Lease]:
-        held = {key: lease for key, lease in self._leases.get(partition, {}).items() if lease != RELEASED}
-        self._owners[partition], self._leases[partition] = owner, held
-        return dict(held)
-
-    @override
-    async def read(self, partition: int, keys: Collection[str]) -> Mapping[str, Lease]:
-        return {key: lease for key, lease in self._leases.get(partition, {}).items() if key in keys}
-
-    @override
-    async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
-        if if_owner and self._owners.get(partition, if_owner) != if_owner:
-            return False
-        self._leases.setdefault(partition, {}).update(dict.fromkeys(keys, Lease(holder)))
-        return True
-
-    @override
-    async def renew(self, partition: int, holder: str, keys: Collection[str]) -> Collection[str]:
-        leases = self._leases.setdefault(partition, {})
-        for key in keys:
-            if (lease := leases.get(key, Lease(holder))).holder == holder:
-                leases[key] = Lease(holder, lease.renewals + 1)
-        return [key for key in keys if leases[key].holder != holder]
-
-    @override
-    async def release(self, partition: int, holder: str, keys: Collection[str]) -> None:
-        leases = self._leases.setdefault(partition, {})
-        leases.update({key: RELEASED for key in keys if leases.get(key, Lease(holder)).holder == holder})
-
-
-class NoLeases(MemoryLeases):
-    """Grants no lease, so a task ends with the assignment of its partition."""
-
-    @override
-    async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
-        return False
-
-
 # A partition is a hash. The field "owner" names its owner, and "k:KEY" holds "RENEWALS HOLDER", or is empty
 # if the lease is released. The arguments are the time to live, a name, and more.
 _STEM = b"k:"

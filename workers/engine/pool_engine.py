@@ -34,7 +34,7 @@ from codeconvoy.workers.engine.done_offsets import Offsets
 from codeconvoy.workers.engine.handler import AWAY, Handler, PoolLimits
 from codeconvoy.workers.engine.handovers import AwaitedLeases, HeldLeases
 from codeconvoy.workers.engine.lanes import Assignment, Job, Lane, Lanes
-from codeconvoy.workers.engine.leases import Leases, NoLeases
+from codeconvoy.workers.engine.leases import Leases
 from codeconvoy.workers.engine.start_offsets import readable, watermarks
 from codeconvoy.workers.engine.starter import Starter
 from codeconvoy.workers.engine.stopped_partitions import Stops
@@ -53,9 +53,9 @@ class PoolEngine:
         context: EngineContext,
         topic: str,
         attempts: Attempts,
+        leases: Leases,
         limits: PoolLimits | None = None,
         redact: Redact = str,
-        leases: Leases | None = None,
         hurry: asyncio.Event | None = None,
         pause: Callable[[], bool] = lambda: True,
     ) -> None:
@@ -80,7 +80,7 @@ class PoolEngine:
             later=self._try_later,
         )
         self._committer = Committer(self._assigned, attempts, self._limits.beat_seconds)
-        leases, self._hurry = leases or NoLeases(), hurry or asyncio.Event()
+        self._hurry = hurry or asyncio.Event()
         self._held = HeldLeases(leases, context.instance, self._limits, self._committer.strike_out)
         self._awaited = AwaitedLeases(
             leases, self._held.owner, self._limits, self._assigned, self._start_freed

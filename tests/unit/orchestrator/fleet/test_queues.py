@@ -4,9 +4,9 @@ import asyncio
 
 from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.memory.broker import MemoryBroker
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.bus.protocol import Outgoing
+from tests.support.fakes.broker import MemoryBroker
+from tests.support.fakes.bus import MemoryBus
 
 
 def test_only_the_queues_that_are_written_to_are_created() -> None:

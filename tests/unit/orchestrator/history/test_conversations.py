@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.views.lookup import find_task
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, reply_key
 from codeconvoy.workers.llm.provider import Message, Origin
-from tests.support.memory_prompts import MemoryPrompts
+from tests.support.fakes.prompts import MemoryPrompts
 from tests.support.written_history import USAGE, ask, worked
 
 T = TypeVar("T")

@@ -15,10 +15,10 @@ from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.bus.dead_letter import HEADER, SkipMarks, dead_letter, skip_mark
-from codeconvoy.workers.bus.memory.bus import MemoryBus, MemoryReader
 from codeconvoy.workers.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.engine.stopped_partitions import Stops
 from tests.contract.worlds import context_on
+from tests.support.fakes.bus import MemoryBus, MemoryReader
 
 CODEC = Codec.create()
 TOPICS = Topics()

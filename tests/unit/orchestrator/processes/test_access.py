@@ -15,9 +15,9 @@ from codeconvoy.orchestrator.processes.components import folds_of
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from tests.support.fakes.bus import MemoryBus
 from tests.support.pages import ROOT
 from tests.support.ports import CLOSED
 

@@ -4,10 +4,11 @@ import asyncio
 from collections.abc import Mapping, Sequence
 
 from codeconvoy.workers.bus.protocol import Record, TopicPartition
-from codeconvoy.workers.engine.crash_counts import At, Attempt, MemoryAttempts
+from codeconvoy.workers.engine.crash_counts import At, Attempt
 from codeconvoy.workers.engine.done_offsets import Offsets
 from codeconvoy.workers.engine.lanes import Assignment, Job, Lane, Lanes
 from codeconvoy.workers.engine.starter import Starter
+from tests.support.fakes.engine_stores import MemoryAttempts
 
 
 def test_nothing_begins_once_it_was_told_to_stop() -> None:

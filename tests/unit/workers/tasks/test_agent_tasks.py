@@ -27,9 +27,9 @@ from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_proposals import propose
 from codeconvoy.workers.tasks.agent_tasks import MAX_RESTARTS, AgentTasks
 from tests.support import contexts
+from tests.support.fakes.workspaces import NAME
 from tests.support.git_repos import repository
 from tests.support.memory_fleet import MemoryFleet
-from tests.support.memory_workspaces import NAME
 from tests.support.task_world import TaskWorld, a_task
 
 FILES = {"a": b"a\n", "b": b"b\n", "r": b"r\n"}

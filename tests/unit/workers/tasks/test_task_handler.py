@@ -37,7 +37,7 @@ from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES, TaskHandler
-from tests.support.memory_workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
+from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces
 from tests.support.scripted_provider import clock, virtually
 from tests.support.task_world import JsonCodec, a_task
 from tests.support.workspaces import ProposalLog, edit, proposed, record

@@ -6,10 +6,10 @@ from random import Random
 import pytest
 
 from codeconvoy.schemas.errors import BusError, Fenced, Unavailable
-from codeconvoy.workers.bus.memory.broker import MemoryBroker
-from codeconvoy.workers.bus.memory.bus import MemoryBus
 from codeconvoy.workers.bus.protocol import Committed, Outgoing, TopicPartition
 from tests.contract.worlds import read_all
+from tests.support.fakes.broker import MemoryBroker
+from tests.support.fakes.bus import MemoryBus
 from tests.support.group_members import Listener, Member, joined, outs, values
 
 AT = TopicPartition("t", 0)

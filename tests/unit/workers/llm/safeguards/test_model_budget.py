@@ -26,7 +26,7 @@ from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
 from codeconvoy.workers.llm.safeguards.worst_case import LEAST_OUTPUT_TOKENS, worst_of
 from codeconvoy.workers.llm.usage import Tokens
-from tests.support.memory_budget_log import Log
+from tests.support.fakes.budget_log import Log
 from tests.support.scripted_provider import USAGE, MemoryReplies, clock, request, virtually
 
 ROLE = Role("r", RoleKind.EDIT, "", "openai", model="m")

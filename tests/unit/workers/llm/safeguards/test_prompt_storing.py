@@ -25,9 +25,9 @@ from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.safeguards.redacting import RedactingProvider
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
 from codeconvoy.workers.redact import MARK, Redactor
+from tests.support.fakes.prompts import MemoryPrompts
 from tests.support.llm_server import ModelServer
 from tests.support.llm_shapes import Said
-from tests.support.memory_prompts import MemoryPrompts
 from tests.support.scripted_provider import MemoryReplies, Server, request, virtually
 
 KEY = "sk-" + "0123456789abcdef" * 2

@@ -22,8 +22,8 @@ from codeconvoy.workers.tasks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.gate.search import CheckRun
 from codeconvoy.workers.tasks.gate.stacking import stack_queue
 from codeconvoy.workers.tasks.task_handler import MAX_QUEUED
+from tests.support.fakes.workspaces import NAME
 from tests.support.gate_world import LIMIT_SECONDS, GateWorld, report_of
-from tests.support.memory_workspaces import NAME
 from tests.support.task_world import a_task
 
 LINES = b"".join(b"line %d\n" % number for number in range(10))

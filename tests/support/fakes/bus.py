@@ -13,15 +13,6 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError
 from codeconvoy.workers.bus.limits import check_limits
-from codeconvoy.workers.bus.memory.broker import MemoryBroker, no_answer
-from codeconvoy.workers.bus.memory.consumer import (
-    MemoryConsumer,
-    Process,
-    Wakers,
-    YieldPoint,
-    let_others_run,
-    now,
-)
 from codeconvoy.workers.bus.protocol import (
     Bus,
     Outgoing,
@@ -30,6 +21,15 @@ from codeconvoy.workers.bus.protocol import (
     RebalanceListener,
     Record,
     TopicPartition,
+)
+from tests.support.fakes.broker import MemoryBroker, no_answer
+from tests.support.fakes.consumer import (
+    MemoryConsumer,
+    Process,
+    Wakers,
+    YieldPoint,
+    let_others_run,
+    now,
 )
 
 

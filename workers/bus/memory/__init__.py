@@ -1,1 +1,0 @@
-"""The bus of simulations and tests: a broker in memory."""

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import pytest
 
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.engine.crash_counts import UNSUSPECTED
 from codeconvoy.workers.engine.leases import Lease
@@ -136,6 +136,30 @@ def test_after_the_grace_period_a_task_moves_once_it_has_cleaned_up(world: World
                     assert await place.attempts.begin([(0, 0)]) == {(0, 0): UNSUSPECTED}, "it has not crashed"
                     second.gates["ends-1"].set()
                     await place.until_landed("ends-1")
+
+    run(go())
+
+
+@in_memory
+def test_a_failure_to_leave_the_group_does_not_end_the_grace_period(world: World, caplog) -> None:
+    async def go() -> None:
+        async with leasing(world) as (place, _):
+            await place.send("a/gate-0")
+            stop = asyncio.Event()
+            async with place.engine(PATIENT, stop) as (engine, work, _):
+                await until_true(lambda: work.running == {"gate-0"})
+                consumer, close = engine._consumer, engine._consumer.close
+
+                async def fail_once() -> None:
+                    consumer.close = close
+                    await close()
+                    raise BusError("a callback has failed")
+
+                consumer.close = fail_once
+                stop.set()
+                await until_true(lambda: work.ended or "not left in good order" in caplog.text)
+                open_gates(work)
+                await place.until_landed("gate-0")
 
     run(go())
 

@@ -106,6 +106,10 @@ class Scaling:
         self._say(f"{here.model.steps().total()} model requests, {continued} conversations continued")
         if continued > self._handed_over:
             faults.append(f"{continued} agents were interrupted, but only {self._handed_over} handed over")
+        for log in sorted(here.fleet.directory.glob(f"{here.role}*.log")) if faults else ():
+            # CI keeps no logs, and these lines name the cause of an interruption.
+            for line in re.findall(r".*(?: WARNING | ERROR |\.engine\.).*", log.read_text()):
+                self._say(f"{log.stem}: {line}")
         return faults
 
 

@@ -21,7 +21,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any
 
-from codeconvoy.schemas.errors import Refused, TooLarge, Unavailable, Undecodable
+from codeconvoy.schemas.errors import BusError, Refused, TooLarge, Unavailable, Undecodable
 from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.bus.limits import check_limits
 from codeconvoy.workers.bus.protocol import Committed, Consumer, Outgoing, Producer, Record, TopicPartition
@@ -124,8 +124,11 @@ class PoolEngine:
         """Leave the group first, so that other workers take the waiting tasks while the running ones end."""
         limits, clock = self._limits, asyncio.get_running_loop().time
         ends = clock() + limits.grace_seconds
-        await self._give_back(list(self._assigned))
-        await self._consumer.close()
+        try:
+            await self._give_back(list(self._assigned))
+            await self._consumer.close()
+        except BusError as error:  # leased tasks need no consumer, and must not lose their grace period
+            logger.warning("the group was not left in good order: %s", error)
         if self._lanes.running:
             logger.info("waiting up to %.0f s for %d running tasks", ends - clock(), self._lanes.running)
         await self._wait_for_tasks(ends, self._hurry.is_set)
@@ -252,6 +255,8 @@ class PoolEngine:
         lanes = self._unleased(partitions) if seconds is not None else list(self._lanes.in_flight())
         cancelled = [lane.running.at for lane in lanes if lane.running is not None]
         running = _tasks_of(lanes)
+        if running and seconds is not None:
+            logger.warning("stopping %d tasks whose partitions have moved: they got no lease", len(running))
         for task in running:
             if not task.cancelling():  # once more would cut short what it does at its end
                 task.cancel()

@@ -9,6 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from codeconvoy.workers.source_code.python_names import Block, assigned_names, bindings
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 SUFFIXES = (".py", ".pyi")
@@ -99,36 +100,34 @@ def _names(path: str, content: bytes) -> _Names | None:
     except NOT_PYTHON:
         return None
     names = _Names()
-    _look(tree.body, "", names)
-    names.stored = {
-        node.id for node in ast.walk(tree) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)
-    }
+    _collect(tree.body, "", names)
+    names.stored = set(assigned_names(tree))
     return names
 
 
-def _look(body: Sequence[ast.stmt], inside: str, names: _Names) -> None:
-    """Collect what the statements of a module or class bind."""
-    for node in body:
-        match node:
+def _collect(body: Sequence[ast.stmt], inside: str, names: _Names) -> None:
+    """Collect the names that a module or class binds, and those of its classes."""
+    for name, statement, blocks in bindings(body):
+        if not all(map(_holds_definitions, blocks)):
+            continue
+        match statement:
             case ast.FunctionDef() | ast.AsyncFunctionDef():
-                _note(node.name, inside, names, is_assigned=False)
+                _note(name, inside, names, is_assigned=False)
             case ast.ClassDef():
-                _note(node.name, inside, names, is_assigned=False)
-                _look(node.body, f"{inside}{node.name}.", names)
+                _note(name, inside, names, is_assigned=False)
+                _collect(statement.body, f"{inside}{name}.", names)
             case ast.Assign() | ast.AnnAssign():
-                targets = node.targets if isinstance(node, ast.Assign) else [node.target]
-                for name in (n.id for target in targets for n in ast.walk(target) if isinstance(n, ast.Name)):
-                    _note(name, inside, names, is_assigned=True)
+                _note(name, inside, names, is_assigned=True)
             case ast.Import() | ast.ImportFrom():
-                bound = {(alias.asname or alias.name).partition(".")[0] for alias in node.names}
-                names.star |= "*" in bound
-                names.bound |= bound
-            case ast.If() if "__name__" in ast.dump(node.test):
-                continue
-            case ast.If() | ast.Try() | ast.TryStar():
-                _look([*node.body, *node.orelse], inside, names)
-                if not isinstance(node, ast.If):
-                    _look([s for one in node.handlers for s in one.body] + node.finalbody, inside, names)
+                names.star |= name == "*"
+                names.bound.add(name)
+
+
+def _holds_definitions(block: Block) -> bool:
+    """Return whether a block selects among definitions. Loops and a script's main block only compute."""
+    if isinstance(block.statement, ast.If):
+        return "__name__" not in ast.dump(block.statement.test)
+    return isinstance(block.statement, ast.Try | ast.TryStar)
 
 
 def _note(name: str, inside: str, names: _Names, *, is_assigned: bool) -> None:

@@ -7,10 +7,11 @@ but no more is said of it: `PublicName.certain` is false. Branches that Python 3
 
 import ast
 import builtins
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import TypeGuard
+
+from codeconvoy.workers.source_code.python_names import Block, assigned_names, bindings
 
 
 class Kind(StrEnum):
@@ -106,7 +107,7 @@ class _Scope:
         """Names whose value something may change in place."""
         self.aliases: dict[str, str] = {}
         """What an imported name is called where it comes from."""
-        assigned = {node.id for node in ast.walk(tree) if _is_stored(node)}
+        assigned = set(assigned_names(tree))
         self.classes = {node.name for node in ast.walk(tree) if isinstance(node, ast.ClassDef)} - assigned
         for node in ast.walk(tree):
             match node:
@@ -126,45 +127,28 @@ class _Scope:
                     self.aliases.update((one.asname or one.name, one.name) for one in imported)
 
 
-def _is_stored(node: ast.AST) -> TypeGuard[ast.Name]:
-    return isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)
-
-
 def _definitions(body: Sequence[ast.stmt], scope: _Scope) -> dict[str, PublicName]:
     """What the statements of a module or class bind, in order of first binding."""
     found: dict[str, PublicName] = {}
-    for statement, certain in _reached(body, True):
-        for name, definition in _bound(statement, scope):
-            known = found.get(name)
-            once = certain and known is None and name not in scope.shared
-            found[name] = replace(definition, certain=once)
-        for name in _unbound(statement):
+    for name, statement, blocks in bindings(body):
+        runs = [_runs(block) for block in blocks]
+        if False in runs:
+            continue
+        if isinstance(statement, ast.Delete):
             found.pop(name, None)
+        elif definition := _describe(name, statement, scope):
+            once = all(runs) and name not in found and name not in scope.shared
+            found[name] = replace(definition, certain=once)
     return found
 
 
-def _reached(body: Sequence[ast.stmt], certain: bool) -> Iterator[tuple[ast.stmt, bool]]:
-    """The statements that may run when the body does, and whether they do in any case."""
-    for statement in body:
-        match statement:
-            case ast.If(test=test, body=then, orelse=otherwise):
-                taken = _known(test)
-                if taken is not False:
-                    yield from _reached(then, certain and taken is True)
-                if taken is not True:
-                    yield from _reached(otherwise, certain and taken is False)
-            case ast.Try() | ast.TryStar():
-                handlers = [one for handler in statement.handlers for one in handler.body]
-                yield from _reached([*statement.body, *handlers, *statement.orelse], False)
-                yield from _reached(statement.finalbody, certain)
-            case ast.With() | ast.AsyncWith():
-                yield from _reached(statement.body, certain)
-            case ast.For() | ast.While():
-                yield from _reached([*statement.body, *statement.orelse], False)
-            case ast.Match():
-                yield from _reached([one for case in statement.cases for one in case.body], False)
-            case _:
-                yield statement, certain
+def _runs(block: Block) -> bool | None:
+    """Return whether a block runs when its statement does; None if that is unknown."""
+    if isinstance(block.statement, ast.If):
+        taken = _known(block.statement.test)
+        return None if taken is None else taken == (block.branch == "body")
+    is_certain = isinstance(block.statement, ast.With | ast.AsyncWith) or block.branch == "finalbody"
+    return True if is_certain else None
 
 
 def _known(test: ast.expr) -> bool | None:
@@ -207,36 +191,22 @@ def _compare(
     return None
 
 
-def _unbound(statement: ast.stmt) -> list[str]:
-    if isinstance(statement, ast.Delete):
-        return [target.id for target in statement.targets if isinstance(target, ast.Name)]
-    return []
-
-
-def _bound(statement: ast.stmt, scope: _Scope) -> list[tuple[str, PublicName]]:
-    """The names that one statement binds, with what it says of them."""
+def _describe(name: str, statement: ast.stmt, scope: _Scope) -> PublicName | None:
+    """Describe a name that a statement binds. Return None if the module can't offer it."""
     line = statement.lineno
     match statement:
         case ast.FunctionDef() | ast.AsyncFunctionDef():
-            return [(statement.name, _function(statement))]
+            return _function(statement)
         case ast.ClassDef():
-            return [(statement.name, _class(statement, scope))]
-        case ast.ImportFrom(module=module, names=names, level=level) if module != "__future__":
-            source = "." * level + (module or "")
-            bound = [one.asname or one.name for one in names if one.name != "*"]
-            return [(name, PublicName(Kind.IMPORT, line, value=source)) for name in bound]
+            return _class(statement, scope)
+        case ast.ImportFrom(module=module, level=level) if module != "__future__" and name != "*":
+            return PublicName(Kind.IMPORT, line, value="." * level + (module or ""))
         case ast.Assign(targets=targets, value=value):
-            return [
-                (name.id, _assigned(name.id, value, line, scope, whole=isinstance(target, ast.Name)))
-                for target in targets
-                for name in ast.walk(target)
-                if _is_stored(name)
-            ]
-        case ast.AnnAssign(target=ast.Name(id=name), value=ast.expr()):
-            return [(name, PublicName(Kind.OTHER, line))]
-        case ast.AugAssign(target=ast.Name(id=name)):
-            return [(name, PublicName(Kind.OTHER, line))]
-    return []
+            whole = any(isinstance(target, ast.Name) and target.id == name for target in targets)
+            return _assigned(name, value, line, scope, whole=whole)
+        case ast.AnnAssign(value=ast.expr()) | ast.AugAssign():
+            return PublicName(Kind.OTHER, line)
+    return None
 
 
 def _assigned(name: str, value: ast.expr, line: int, scope: _Scope, *, whole: bool) -> PublicName:

@@ -5,6 +5,7 @@ import pytest
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits, FileEdit
 from codeconvoy.workers.agents.validators import keeps_definitions, standard
+from codeconvoy.workers.source_code.definitions import dropped
 from tests.support import contexts
 
 BASE = b'''"""Shop."""
@@ -164,3 +165,8 @@ def test_other_languages_are_let_through() -> None:
 def test_a_role_that_cleans_up_may_say_so() -> None:
     assert keeps_definitions in standard({})
     assert keeps_definitions not in standard({"keep_definitions": "false"})
+
+
+def test_setting_an_attribute_or_an_item_defines_no_name() -> None:
+    before = b"import os\nos.environ[key] = ''\nTABLE = {}\nTABLE['a'] = 1\n"
+    assert dropped({"a.py": before}, {"a.py": b"TABLE['a'] = 1\n"}) == {"a.py": ["TABLE"]}

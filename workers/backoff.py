@@ -1,4 +1,4 @@
-"""Exponential backoff, by tenacity, for polling and for restarts."""
+"""Exponential backoff for polling and for restarts."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -6,18 +6,19 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
-from tenacity import AsyncRetrying, RetryCallState, Retrying, retry_if_result, wait_exponential
+from tenacity import AsyncRetrying, retry_if_result, wait_exponential
 
 T = TypeVar("T")
 Pauses = tuple[float, float]
 """The first and the longest pause, in seconds."""
+_MAX_DOUBLINGS = 1_000
+"""Keeps the power of two within the range of a float."""
 
 
 def pause_after(failures: int, pauses: Pauses) -> float:
     """Return the seconds to wait after consecutive failures, for a caller that schedules its own retry."""
-    state = RetryCallState(Retrying(), None, (), {})
-    state.attempt_number = failures
-    return wait_exponential(*pauses)(state)
+    first, longest = pauses
+    return min(first * 2.0 ** min(failures - 1, _MAX_DOUBLINGS), longest)
 
 
 async def sleep_unless(event: asyncio.Event, seconds: float) -> None:

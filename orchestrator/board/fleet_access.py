@@ -3,12 +3,12 @@
 import asyncio
 import os
 import time
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
+from cachetools import LRUCache
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.board.timelines import Timelines
@@ -48,7 +48,7 @@ class FleetSession:
     def __init__(self, fleet: Fleet) -> None:
         self.fleet, self.timelines = fleet, Timelines(fleet)
         self._stores = [fleet.store(name) for name in (JOBS, WORKSPACES, RESULTS)]
-        self._cache: OrderedDict[Hashable, tuple[Hashable, Any]] = OrderedDict()
+        self._cache = LRUCache[Hashable, tuple[Hashable, Any]](MAX_CACHED)
         self._broker_error: ConvoyError | None = None
         self._asked_at: float | None = None
         self._probing = asyncio.create_task(self._probe_broker())
@@ -93,9 +93,6 @@ class FleetSession:
         known = self._cache.get(name)
         value: T = known[1] if known is not None and known[0] == version else await read()
         self._cache[name] = version, value
-        self._cache.move_to_end(name)
-        if len(self._cache) > MAX_CACHED:
-            self._cache.popitem(last=False)
         return value
 
     async def close(self) -> None:

@@ -1,8 +1,9 @@
 """Keeps the timelines of the jobs that are being looked at up to date, from the `jobs` log."""
 
 import asyncio
-from collections import OrderedDict
 from dataclasses import dataclass
+
+from cachetools import LRUCache
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
@@ -28,7 +29,7 @@ class Timelines:
     def __init__(self, fleet: Fleet) -> None:
         self._log = reader_of(fleet)
         self._turn = asyncio.Lock()  # a reader has one position
-        self._jobs: OrderedDict[str, _Reading] = OrderedDict()
+        self._jobs = LRUCache[str, _Reading](MAX_TIMELINES)
 
     async def of(self, job: JobState) -> Timeline:
         """Return the timeline of a job. It lacks facts if the log is long or the broker is slow.
@@ -37,9 +38,6 @@ class Timelines:
             ConvoyError: reading the log has failed.
         """
         reading = self._jobs.setdefault(job.job_id, _Reading(Timeline(job.job_id)))
-        self._jobs.move_to_end(job.job_id)
-        if len(self._jobs) > MAX_TIMELINES:
-            self._jobs.popitem(last=False)
         if reading.timeline.job.facts < job.facts:
             if reading.task is None or reading.task.done():
                 reading.task = asyncio.create_task(self._catch_up(reading))

@@ -4,7 +4,6 @@ Every start checks all hashes and fetches the jars that are missing or differ. S
 continues, and a damaged cache heals.
 """
 
-import fcntl
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -16,6 +15,7 @@ from urllib.parse import unquote, urlsplit
 
 import httpx2
 import tenacity
+from filelock import FileLock
 from packageurl import PackageURL
 from packageurl.contrib.purl2url import DEFAULT_MAVEN_REPOSITORY
 from rich.console import Console
@@ -89,14 +89,13 @@ def _fetch_all(jars: Sequence[Jar], directory: Path, repositories: MavenReposito
     with (
         Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as bar,
         httpx2.Client(headers=repositories.headers, timeout=_TIMEOUT, follow_redirects=True) as client,
-        (directory / ".lock").open("wb") as turn,
+        FileLock(directory / ".lock"),  # another command may be fetching the same jars
     ):
         task, done = bar.add_task("", total=total), 0
 
         def show(before: int, received: int) -> None:
             bar.update(task, completed=before + received)
 
-        fcntl.flock(turn, fcntl.LOCK_EX)  # another command may be fetching the same jars
         for jar in jars:
             if _read_intact(jar, directory / jar.name) is None:
                 content = _find_copy(jar, directory.parent, repositories) or _download(

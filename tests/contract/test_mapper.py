@@ -14,7 +14,7 @@ from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.projection.protocol import Jobs, SeenFile
 from codeconvoy.workers.repo_map import mapper as module
-from codeconvoy.workers.repo_map.mapper import KnownOutlines, Mapper, MapStore, RedisMaps
+from codeconvoy.workers.repo_map.mapper import Mapper, MapStore, RedisMaps, outline_cache
 from codeconvoy.workers.repo_map.outline import Outline
 from codeconvoy.workers.repo_map.repo_map import RepoMap, show
 from tests.contract.worlds import run
@@ -184,12 +184,12 @@ def test_the_import_is_waited_for(
 
 
 def test_what_is_known_of_files_is_bounded() -> None:
-    known, one = KnownOutlines(limit=1_500), Outline()
+    known, one = outline_cache(limit=1_500), Outline()
     for number in range(10):
-        known.put(str(number), one)
+        known[str(number)] = one
         known.get("0")
     kept = [number for number in range(10) if known.get(str(number)) is not None]
-    assert known.size <= 1_500
+    assert known.currsize <= 1_500
     assert kept[0] == 0
     assert kept[-1] == 9
     assert len(kept) < 10

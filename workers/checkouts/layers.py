@@ -12,7 +12,7 @@ from codeconvoy.workers.checkouts.file_times import write_files
 from codeconvoy.workers.checkouts.git_index import GitIndex
 from codeconvoy.workers.checkouts.names import parents_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
-from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.directory import Directory, give
 from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 
@@ -48,7 +48,7 @@ class Layer:
         """The directory to mount. It is laid out like the files of a sandbox."""
         self.path, self.files = self.root / CHECKOUT, files
         self.path.mkdir()
-        os.chown(self.path, owner.st_uid, owner.st_gid)
+        give(self.path, owner)
         with Directory(self.path) as directory:
             self.index = GitIndex(committed, write_files(directory, files, contents, committed.changes))
         self.by_folder: dict[str, list[str]] = {}

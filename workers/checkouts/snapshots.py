@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pygit2
+from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.events import Entry, Mode
@@ -196,8 +197,7 @@ class Snapshots:
 
     def __init__(self, files: FileReader) -> None:
         self._files = files
-        self._known: dict[str, _Known] = {}
-        """The last used one at the end."""
+        self._known = LRUCache[str, _Known](_KEPT)
         self._in_use = weakref.WeakValueDictionary[tuple[str, str], WorkspaceRepositories]()
         """By workspace and base commit. A running sandbox can't be shown another directory."""
         self._opening = weakref.WeakValueDictionary[str, asyncio.Lock]()
@@ -271,8 +271,6 @@ class Snapshots:
             known = await asyncio.to_thread(begin)
             self._in_use[workspace, base.commit] = known.repositories
         self._known[workspace] = known
-        for oldest in list(self._known)[:-_KEPT]:
-            del self._known[oldest]
         return known
 
     async def _load(

@@ -6,7 +6,6 @@ command.
 """
 
 import contextlib
-import fcntl
 import os
 import re
 import shutil
@@ -18,6 +17,7 @@ from hashlib import sha256
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+import filelock
 import pygit2
 from pygit2.enums import RepositoryOpenFlag
 
@@ -407,22 +407,12 @@ def _write(mirror: Path, *arguments: str) -> None:
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
     """Hold a mirror against other processes: two fetches at once would trip over each other's refs."""
-    until = time.monotonic() + DEADLINE_SECONDS
-    descriptor = os.open(path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
     try:
-        while True:
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            except BlockingIOError as error:
-                if time.monotonic() > until:
-                    raise Unavailable(
-                        "git mirror", f"{path} stays locked", "See which process holds it"
-                    ) from error
-                time.sleep(0.05)
+        held = filelock.FileLock(path, mode=0o600).acquire(DEADLINE_SECONDS)
+    except filelock.Timeout as error:
+        raise Unavailable("git mirror", f"{path} stays locked", "See which process holds it") from error
+    with held:
         yield
-    finally:
-        os.close(descriptor)
 
 
 def _resolve(repo: pygit2.Repository, ref: str) -> str | None:

@@ -10,11 +10,12 @@ read: else any edit anywhere would make all running tasks stale.
 
 import asyncio
 import zlib
-from collections import OrderedDict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Protocol, cast
 
 import msgspec
+from cachetools import LRUCache
 from redis.asyncio import Redis
 from typing_extensions import override
 
@@ -78,7 +79,7 @@ class Mapper:
     def __init__(self, jobs: Jobs, workspaces: Workspaces, store: MapStore, tokens: int) -> None:
         """`tokens` is what a map may take of a prompt."""
         self._jobs, self._workspaces, self._store, self._tokens = jobs, workspaces, store, tokens
-        self._outliner, self._known = Outliner(), KnownOutlines(MAX_BYTES)
+        self._outliner, self._known = Outliner(), outline_cache(MAX_BYTES)
         self._looking = asyncio.Lock()
 
     async def of(self, task: Task, own: Sequence[str]) -> RepoMap:
@@ -133,37 +134,14 @@ class Mapper:
         for file in files:
             if file.entry is not None and file.content is not None:
                 outlines[file.path] = self._outliner.outline(file.content)
-                self._known.put(file.entry.blob, outlines[file.path])
+                with suppress(ValueError):  # larger than the whole cache
+                    self._known[file.entry.blob] = outlines[file.path]
         return outlines
 
 
-class KnownOutlines:
-    """Outlines by blob id, those that were used last, up to a size in bytes."""
-
-    def __init__(self, limit: int) -> None:
-        self._limit, self.size = limit, 0
-        self._found: OrderedDict[str, Outline] = OrderedDict()
-
-    def get(self, blob: str) -> Outline | None:
-        """The outline, if it is remembered."""
-        outline = self._found.get(blob)
-        if outline is not None:
-            self._found.move_to_end(blob)
-        return outline
-
-    def put(self, blob: str, outline: Outline) -> None:
-        """Remember it, and forget what was not used for longest."""
-        if (before := self._found.pop(blob, None)) is not None:
-            self.size -= _size(before)
-        self._found[blob] = outline
-        self.size += _size(outline)
-        while self.size > self._limit:
-            self.size -= _size(self._found.popitem(last=False)[1])
-
-
-def _size(outline: Outline) -> int:
-    """About how many bytes of memory it takes."""
-    return 200 + outline.size
+def outline_cache(limit: int) -> LRUCache[str, Outline]:
+    """Make a cache of outlines by blob id, which takes about `limit` bytes at most."""
+    return LRUCache(limit, getsizeof=lambda outline: 200 + outline.size)
 
 
 _MAPS = msgspec.msgpack.Decoder(RepoMap)

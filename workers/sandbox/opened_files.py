@@ -6,19 +6,15 @@ Opening is watched instead of reading, because inotify(7) does not report reads 
 import contextlib
 import os
 import select
-import struct
 import threading
 import time
 from collections.abc import Collection, Container, Iterable
 from functools import cache
 from pathlib import Path
 
-from codeconvoy.workers.sandbox.launcher.plan import libc
+from inotify_simple import INotify, flags
 
-_OPEN, _ONLY_DIRECTORY, _DONT_FOLLOW = 0x20, 0x1000000, 0x2000000
-_EVENT = struct.Struct("iI4xI")
-"""The watch, the kind of event, and the length of the name that follows."""
-_QUEUE_BYTES = 16_384 * (_EVENT.size + 256)
+_WATCHED = flags.OPEN | flags.ONLYDIR | flags.DONT_FOLLOW
 _PAUSE_SECONDS = 0.01
 """Between two reads of the queue, so that a search does not wake the thread for each file."""
 
@@ -40,7 +36,8 @@ class OpenedFiles:
         self._files = files
         self._folders: dict[int, str] = {}
         self._opened: dict[str, int] = {}
-        self._queue, self._lock, self._resources = -1, threading.Lock(), contextlib.ExitStack()
+        self._queue: INotify | None = None
+        self._lock, self._resources = threading.Lock(), contextlib.ExitStack()
 
     def watch(self, root: Path, folders: Iterable[str]) -> Collection[str]:
         """Start, once, before any program runs. Returns the folders for which inotify's limits had room."""
@@ -48,24 +45,23 @@ class OpenedFiles:
         if not instances.acquire(blocking=False):
             return ()
         self._resources.callback(instances.release)
-        self._queue = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-        if self._queue < 0:
+        try:
+            queue = self._queue = self._resources.enter_context(INotify(nonblocking=True))
+        except OSError:
             return ()
-        self._resources.callback(os.close, self._queue)
         for folder in folders:
             if not watches.acquire(blocking=False):
                 break
-            path = os.fsencode(f"{root}/{folder}")
-            if (
-                watch := libc.inotify_add_watch(self._queue, path, _OPEN | _ONLY_DIRECTORY | _DONT_FOLLOW)
-            ) < 0:
+            try:
+                self._folders[queue.add_watch(f"{root}/{folder}", _WATCHED)] = folder
+            except OSError:
                 watches.release()
-            else:
-                self._folders[watch] = folder
         if self._folders:
             self._resources.callback(watches.release, len(self._folders))
             self._resources.callback(os.close, stop := os.eventfd(0))
-            thread = threading.Thread(target=self._follow, args=(stop,), name="opened-files", daemon=True)
+            thread = threading.Thread(
+                target=self._follow, args=(queue, stop), name="opened-files", daemon=True
+            )
             thread.start()
             self._resources.callback(thread.join)
             self._resources.callback(os.eventfd_write, stop, 1)
@@ -84,10 +80,10 @@ class OpenedFiles:
             self._folders = {}
         self._resources.close()
 
-    def _follow(self, stop: int) -> None:
+    def _follow(self, queue: INotify, stop: int) -> None:
         """Read events as they come: they carry no time, and the kernel's queue is limited."""
         waiting = select.poll()
-        for descriptor in (self._queue, stop):
+        for descriptor in (queue, stop):
             waiting.register(descriptor, select.POLLIN)
         while stop not in dict(waiting.poll()):
             self._read_queue()
@@ -95,13 +91,12 @@ class OpenedFiles:
 
     def _read_queue(self) -> None:
         # The queue only overflows during a search, and searched files are not part of a read set.
-        with self._lock, contextlib.suppress(BlockingIOError):
-            events = os.read(self._queue, _QUEUE_BYTES) if self._folders else b""
-            at, now = 0, time.time_ns()
-            while at < len(events):
-                watch, kind, length = _EVENT.unpack_from(events, at)
-                at += _EVENT.size + length
-                if kind == _OPEN:
-                    folder, name = self._folders[watch], os.fsdecode(events[at - length : at].rstrip(b"\0"))
-                    if (path := f"{folder}/{name}" if folder else name) in self._files:
+        with self._lock:
+            if self._queue is None or not self._folders:
+                return
+            events, now = self._queue.read(timeout=0), time.time_ns()
+            for event in events:
+                if event.mask == flags.OPEN:
+                    folder = self._folders[event.wd]
+                    if (path := f"{folder}/{event.name}" if folder else event.name) in self._files:
                         self._opened[path] = now

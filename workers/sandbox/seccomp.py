@@ -13,66 +13,80 @@ MACHINES: Mapping[str, int] = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
 """The architecture's number in `struct seccomp_data`, by the machine's name in uname(2)."""
 _NEWEST = 462  # mseal, of Linux 6.10; the numbers of x32 are above it too
 
-_REFUSED: Mapping[str, tuple[int, ...]] = {
-    "x86_64": (
-        *(248, 249, 250),  # add_key, request_key, keyctl
-        *(101, 310, 311, 312),  # ptrace, process_vm_readv, process_vm_writev, kcmp
-        *(155, 161, 165, 166, 308),  # pivot_root, chroot, mount, umount2, setns
-        *(103, 304, 298, 321, 323),  # syslog, open_by_handle_at, perf_event_open, bpf, userfaultfd
-        *(
-            175,
-            313,
-            176,
-            246,
-            320,
-            169,
-        ),  # init_module, finit_module, delete_module, kexec_(file_)load, reboot
-        *(163, 167, 168, 179, 164, 227),  # acct, swapon, swapoff, quotactl, settimeofday, clock_settime
-        *(134, 154, 172, 173),  # uselib, modify_ldt, iopl, ioperm
-    ),
-    "aarch64": (
-        *(217, 218, 219),  # add_key, request_key, keyctl
-        *(117, 270, 271, 272),  # ptrace, process_vm_readv, process_vm_writev, kcmp
-        *(41, 51, 40, 39, 268),  # pivot_root, chroot, mount, umount2, setns
-        *(116, 265, 241, 280, 282),  # syslog, open_by_handle_at, perf_event_open, bpf, userfaultfd
-        *(
-            105,
-            273,
-            106,
-            104,
-            294,
-            142,
-        ),  # init_module, finit_module, delete_module, kexec_(file_)load, reboot
-        *(89, 224, 225, 60, 170, 112),  # acct, swapon, swapoff, quotactl, settimeofday, clock_settime
-    ),
+_Calls = Mapping[str, tuple[int, int | None]]
+"""System calls by name, with their numbers in the order of `MACHINES`. None if a machine lacks the call."""
+
+_REFUSED: _Calls = {
+    "add_key": (248, 217),
+    "request_key": (249, 218),
+    "keyctl": (250, 219),
+    "ptrace": (101, 117),
+    "process_vm_readv": (310, 270),
+    "process_vm_writev": (311, 271),
+    "kcmp": (312, 272),
+    "pivot_root": (155, 41),
+    "chroot": (161, 51),
+    "mount": (165, 40),
+    "umount2": (166, 39),
+    "setns": (308, 268),
+    "syslog": (103, 116),
+    "open_by_handle_at": (304, 265),
+    "perf_event_open": (298, 241),
+    "bpf": (321, 280),
+    "userfaultfd": (323, 282),
+    "init_module": (175, 105),
+    "finit_module": (313, 273),
+    "delete_module": (176, 106),
+    "kexec_load": (246, 104),
+    "kexec_file_load": (320, 294),
+    "reboot": (169, 142),
+    "acct": (163, 89),
+    "swapon": (167, 224),
+    "swapoff": (168, 225),
+    "quotactl": (179, 60),
+    "settimeofday": (164, 170),
+    "clock_settime": (227, 112),
+    "uselib": (134, None),
+    "modify_ldt": (154, None),
+    "iopl": (172, None),
+    "ioperm": (173, None),
+    "open_tree": (428, 428),
+    "move_mount": (429, 429),
+    "fsopen": (430, 430),
+    "fsconfig": (431, 431),
+    "fsmount": (432, 432),
+    "fspick": (433, 433),
+    "mount_setattr": (442, 442),
+    "pidfd_getfd": (438, 438),
+    "quotactl_fd": (443, 443),
 }
-_REFUSED_EVERYWHERE = (
-    *(
-        428,
-        429,
-        430,
-        431,
-        432,
-        433,
-        442,
-    ),  # open_tree, move_mount, fsopen, fsconfig, fsmount, fspick, mount_setattr
-    *(438, 443),  # pidfd_getfd, quotactl_fd
-)
-_UNKNOWN = (425, 426, 427, 435, 447)
-"""io_uring_setup, io_uring_enter, io_uring_register, clone3, memfd_secret: programs do without them where
-the kernel has none. The flags of clone3 lie in memory, where no filter can see them."""
-_MEMORY: Mapping[str, tuple[int, ...]] = {"x86_64": (319, 68), "aarch64": (279, 186)}
-"""memfd_create, msgget: memory that belongs to no process and no file."""
+_UNKNOWN: _Calls = {
+    "io_uring_setup": (425, 425),
+    "io_uring_enter": (426, 426),
+    "io_uring_register": (427, 427),
+    "clone3": (435, 435),
+    "memfd_secret": (447, 447),
+}
+"""Calls that programs do without if the kernel lacks them. No filter can read the flags of clone3."""
+_UNOWNED_MEMORY: _Calls = {
+    "memfd_create": (319, 279),
+    "msgget": (68, 186),
+}
+"""Calls that allocate memory which belongs to no process and no file."""
+_CONDITIONAL: _Calls = {
+    "clone": (56, 220),
+    "unshare": (272, 97),
+    "ioctl": (16, 29),
+    "socket": (41, 198),
+    "socketpair": (53, 199),
+    "shmget": (29, 194),
+}
+"""Calls whose arguments decide whether they are allowed."""
 _SEGMENT_BYTES = 4096
 """The largest System V segment that needs no cgroup. PostgreSQL can't start without one of 56 bytes, and an
 IPC namespace holds at most 4,096 segments."""
 _HUGE_PAGES = 0o4000
 """SHM_HUGETLB, which rounds a segment up to megabytes."""
-_CLONE, _UNSHARE, _IOCTL, _SOCKET, _SOCKETPAIR, _SHMGET = range(6)
-_CONDITIONAL: Mapping[str, tuple[int, ...]] = {
-    "x86_64": (56, 272, 16, 41, 53, 29),
-    "aarch64": (220, 97, 29, 198, 199, 194),
-}
 
 _NAMESPACES = 0x7E020000
 """CLONE_NEW… of mount, cgroup, uts, ipc, user, pid and net."""
@@ -100,7 +114,7 @@ def filter_program(machine: str, *, owned_memory_only: bool = False) -> bytes:
         owned_memory_only: refuse memory that belongs to no process and no file, since only a cgroup
             can count it.
     """
-    unknown = (*_UNKNOWN, *(_MEMORY[machine] if owned_memory_only else ()))
+    unknown = {**_UNKNOWN, **(_UNOWNED_MEMORY if owned_memory_only else {})}
     code: _Code = [
         (_LOAD, 0, 0, 4),
         (_EQUAL, 1, 0, MACHINES[machine]),
@@ -109,20 +123,25 @@ def filter_program(machine: str, *, owned_memory_only: bool = False) -> bytes:
         (_GREATER, 0, 1, _NEWEST),
         _error(errno.ENOSYS),
     ]
-    for number in unknown:
+    for number in _numbers(unknown, machine).values():
         code += _if_equal(number, [_error(errno.ENOSYS)])
-    for number in (*_REFUSED[machine], *_REFUSED_EVERYWHERE):
+    for number in _numbers(_REFUSED, machine).values():
         code += _if_equal(number, [_error(errno.EPERM)])
-    numbers = _CONDITIONAL[machine]
-    code += _if_equal(numbers[_CLONE], _refuse_bits(_NAMESPACES))
-    code += _if_equal(numbers[_UNSHARE], _refuse_bits(_NAMESPACES | _NEWTIME))
-    code += _if_equal(numbers[_IOCTL], _refuse_typing())
-    code += _if_equal(numbers[_SOCKET], _known_sockets())
-    code += _if_equal(numbers[_SOCKETPAIR], _known_sockets())
+    numbers = _numbers(_CONDITIONAL, machine)
+    code += _if_equal(numbers["clone"], _refuse_bits(_NAMESPACES))
+    code += _if_equal(numbers["unshare"], _refuse_bits(_NAMESPACES | _NEWTIME))
+    code += _if_equal(numbers["ioctl"], _refuse_typing())
+    code += _if_equal(numbers["socket"], _known_sockets())
+    code += _if_equal(numbers["socketpair"], _known_sockets())
     if owned_memory_only:
-        code += _if_equal(numbers[_SHMGET], _small_segments())
+        code += _if_equal(numbers["shmget"], _small_segments())
     code.append((_RETURN, 0, 0, _ALLOW))
     return b"".join(struct.pack("=HBBI", *instruction) for instruction in code)
+
+
+def _numbers(calls: _Calls, machine: str) -> dict[str, int]:
+    column = list(MACHINES).index(machine)
+    return {name: number for name, row in calls.items() if (number := row[column]) is not None}
 
 
 def _error(number: int) -> tuple[int, int, int, int]:

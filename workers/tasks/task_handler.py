@@ -13,12 +13,12 @@ skip all of this: they store nothing, and never end the round of the author for 
 import asyncio
 import errno
 import logging
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Protocol
 
+from cachetools import FIFOCache
 from typing_extensions import override
 
 from codeconvoy.schemas.answers import Refusal
@@ -122,9 +122,9 @@ class TaskHandler(Handler):
         self._executor, self._codec = executor, codec
         self._workspaces, self._records, self._writer = workspaces, records, writer
         self._redact, self._tracing, self._reader = redact, tracing, reader
-        self._last: OrderedDict[str, Task] = OrderedDict()
+        self._last = FIFOCache[str, Task](MAX_REMEMBERED)
         """The last task that was answered under each record key."""
-        self._delays: OrderedDict[tuple[str, int, int, str], int] = OrderedDict()
+        self._delays = FIFOCache[tuple[str, int, int, str], int](MAX_DELAYS)
         """How often a round, or a try to merge, was put off for a cause, until that was reported."""
 
     @override
@@ -178,7 +178,7 @@ class TaskHandler(Handler):
             await self._decided(task, task.deadline_seconds)
             return ()
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
-            self._remember(record.key, task)
+            self._last[record.key] = task
         return (self._writer.outgoing(made),)
 
     async def _execute_shared(self, task: Task) -> None:
@@ -221,8 +221,6 @@ class TaskHandler(Handler):
             except AWAY:  # the job can't be told now either: the next try reports it
                 return
         self._delays[delay] = tries + 1
-        if len(self._delays) > MAX_DELAYS:
-            self._delays.popitem(last=False)
 
     # Tasks of one file ------------------------------------------------------------------------------
 
@@ -231,11 +229,6 @@ class TaskHandler(Handler):
         before = self._last.pop(key, None)
         if before is not None:
             await self._decided(before, VISIBLE_SECONDS)
-
-    def _remember(self, key: str, task: Task) -> None:
-        self._last[key] = task
-        if len(self._last) > MAX_REMEMBERED:
-            self._last.popitem(last=False)
 
     async def _decided(self, task: Task, seconds: float) -> None:
         """Wait until a task's proposal was answered or queued, or is being merged by another try."""

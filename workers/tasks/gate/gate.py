@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+from cachetools import LRUCache
+
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
@@ -60,8 +62,8 @@ class Gate:
         self._snapshots = snapshots
         self._files, self._records, self._checks, self._width = files, records, checks, width
         self._workspaces, self._writer = files.workspaces, checks.writer
-        self._memories: dict[str, CheckMemory] = {}
-        """By workspace, the last used one at the end."""
+        self._memories = LRUCache[str, CheckMemory](MAX_REMEMBERED)
+        """What is known of the checks of each workspace."""
 
     async def serve(self, workspace: str, proposal: int) -> None:
         """Run steps until the proposal at this offset has left the queue.
@@ -112,7 +114,7 @@ class Gate:
     async def record_pass(self, head: WorkspaceView, seconds: float) -> None:
         """Record that a snapshot has passed a run outside the gate, which took this long."""
         if head.name not in self._memories:
-            self._remember(head.name, CheckMemory(head.base, head.changes, slowest_pass=seconds))
+            self._memories[head.name] = CheckMemory(head.base, head.changes, slowest_pass=seconds)
         await self._record_head(head, has_passed=True)
 
     async def record_failure(self, head: WorkspaceView, output: str) -> None:
@@ -166,13 +168,8 @@ class Gate:
         if memory.head + len(landed) != head.changes:
             raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
         memory.move_to(stack, landed)
-        self._remember(head.name, memory)
+        self._memories[head.name] = memory
         return memory
-
-    def _remember(self, workspace: str, memory: CheckMemory) -> None:
-        self._memories[workspace] = memory
-        for oldest in list(self._memories)[:-MAX_REMEMBERED]:
-            del self._memories[oldest]
 
     def _evidence(self, stack: Stack, memory: CheckMemory) -> Evidence:
         gate = stack.head.gate

@@ -5,7 +5,6 @@ A local fleet and each watch may notice the same event. A key in Redis lets only
 
 import asyncio
 import os
-import signal
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -25,6 +24,7 @@ from codeconvoy.orchestrator.views.results import open_questions, subject_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
 
 VARIABLE = "CONVOY_NOTIFY"
 COMMAND_SECONDS = 30.0
@@ -129,27 +129,23 @@ async def run_command(command: str, given: bytes, environment: Mapping[str, str]
             source.write(given)
             source.seek(0)
             # Not in the repository, whose files could take the place of the user's scripts or modules.
-            process = await asyncio.create_subprocess_shell(
-                command,
-                stdin=source,
-                stdout=output,
-                stderr=output,
-                env=environment,
-                cwd=home if os.path.isdir(home := environment.get("HOME", "")) else "/",  # noqa: ASYNC240
-                start_new_session=True,
+            home = environment.get("HOME", "")
+            done = await run_program_async(
+                ("/bin/sh", "-c", command),
+                COMMAND_SECONDS,
+                given=source,
+                output=output,
+                environment=environment,
+                directory=home if os.path.isdir(home) else "/",  # noqa: ASYNC240
+                own_session=True,
             )
-            try:
-                async with asyncio.timeout(COMMAND_SECONDS):
-                    status = await process.wait()
-            except TimeoutError:
-                os.killpg(process.pid, signal.SIGKILL)
-                await process.wait()
-                return f"was stopped after {COMMAND_SECONDS:.0f} s"
             output.seek(max(0, output.seek(0, os.SEEK_END) - _OUTPUT_BYTES))
             last_line = output.read().decode(errors="replace").strip().rpartition("\n")[2]
+    except ProgramTimeout:
+        return f"was stopped after {COMMAND_SECONDS:.0f} s"
     except OSError as error:
         return f"could not be run: {error.strerror}"
-    return f"has failed with exit code {status}: {last_line or 'no output'}" if status else ""
+    return f"has failed with exit code {done.status}: {last_line or 'no output'}" if done.status else ""
 
 
 async def follow_detached(

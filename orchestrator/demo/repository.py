@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import subprocess
 import sys
 import zipfile
 from hashlib import sha256
@@ -13,6 +12,7 @@ from pygit2.enums import FileMode
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.paths import normalise
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DOWNLOAD_SECONDS = 300.0
 MAX_MEMBERS = 2_000
@@ -38,20 +38,14 @@ def download(requirements: Path, directory: Path) -> Path:
     argv = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-input"]
     argv += ["--require-hashes", "--no-deps", "--only-binary", ":all:", "--dest", str(directory)]
     try:
-        done = subprocess.run(
-            [*argv, "--requirement", str(requirements)],
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=DOWNLOAD_SECONDS,
-        )
-    except subprocess.TimeoutExpired as late:
+        done = run_program([*argv, "--requirement", requirements], DOWNLOAD_SECONDS)
+    except ProgramTimeout as late:
         raise Unavailable(
-            "package index", f"no answer in {late.timeout:.0f} s", "Check the network"
+            "package index", f"no answer in {DOWNLOAD_SECONDS:.0f} s", "Check the network"
         ) from late
     wheel = _wheel(directory, hashes[0])
-    if done.returncode or wheel is None:
-        said = done.stdout.decode(errors="replace").strip()[-1_000:]
+    if done.status or wheel is None:
+        said = done.printed.strip()[-1_000:]
         raise Unavailable(
             "package index", said or "pip got another file", "Check the network, and pip's index"
         )

@@ -2,10 +2,11 @@
 
 import re
 import shutil
-import subprocess
 from dataclasses import dataclass
 from importlib import util
 from pathlib import Path
+
+from codeconvoy.workers.run_program import run_program
 
 JAVA_AT_LEAST = 17
 JAVA_SECONDS = 240.0
@@ -27,14 +28,11 @@ class Java:
 
 
 def output_of(argv: list[str], seconds: float) -> str | None:
-    """What a command printed on both streams; None if it failed, is missing or took too long."""
+    """Return what a command printed on both streams, or None if it failed, is missing or timed out."""
     try:
-        done = subprocess.run(
-            argv, capture_output=True, timeout=seconds, check=True, stdin=subprocess.DEVNULL
-        )
-    except (OSError, subprocess.SubprocessError):
+        return run_program(argv, seconds).check().printed
+    except OSError:
         return None
-    return (done.stdout + done.stderr).decode(errors="replace")
 
 
 def find_java() -> Java | None:

@@ -33,6 +33,7 @@ from codeconvoy.orchestrator.local.programs import JAVA_AT_LEAST, JAVA_SECONDS, 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.prompt_store import is_prompt_key
 from codeconvoy.workers.llm.proxy.conversation import is_count_key
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 logger = logging.getLogger(__name__)
 
@@ -270,12 +271,12 @@ class LocalKafka:
         ]
         argv = [*tool, "-c", str(self._server), *self._format_options]
         try:
-            done = subprocess.run(argv, capture_output=True, timeout=JAVA_SECONDS)
-        except subprocess.TimeoutExpired as late:
-            reason = f"formatting {self.data} took more than {late.timeout:.0f} s"
+            done = run_program(argv, JAVA_SECONDS)
+        except ProgramTimeout as late:
+            reason = f"formatting {self.data} took more than {JAVA_SECONDS:.0f} s"
             raise Unavailable("Local Kafka", reason, "Try again when the machine is less busy") from late
-        if done.returncode:
-            reason = (done.stdout + done.stderr).decode(errors="replace")[-1_000:]
+        if done.status:
+            reason = done.printed[-1_000:]
             raise Unavailable("Local Kafka", f"formatting {self.data} failed", reason)
 
 
@@ -434,11 +435,11 @@ class _ComposeService:
         """
         argv = [*self._compose, "up", "-d", "--wait", self._service]
         try:
-            done = subprocess.run(argv, capture_output=True, timeout=_COMPOSE_SECONDS)
-        except (OSError, subprocess.TimeoutExpired) as error:
+            done = run_program(argv, _COMPOSE_SECONDS)
+        except OSError as error:
             raise Unavailable(f"Docker ({self._service})", str(error), "Run it by hand to see why") from error
-        if done.returncode:
-            reason = done.stderr.decode(errors="replace")[-1_000:]
+        if done.status:
+            reason = done.errors[-1_000:]
             raise Unavailable(f"Docker ({self._service})", reason, f"Try {' '.join(argv)}")
         published = output_of([*self._compose, "port", self._service, str(self._port)], _DOCKER_INFO_SECONDS)
         if not published:

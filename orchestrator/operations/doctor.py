@@ -6,14 +6,11 @@ Every finding that is not good has a remedy. Keys are never shown, only whether 
 import asyncio
 import os
 import shutil
-import subprocess
 from collections.abc import AsyncIterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-
-import ruff  # type: ignore[import-untyped]
 
 from codeconvoy.orchestrator.fleet.connection import (
     Connection,
@@ -33,6 +30,8 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.sandboxes import toolchains_of
+from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.run_ruff import run_ruff
 from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
 GIT_AT_LEAST = (2, 31)
@@ -127,8 +126,8 @@ def ability(
 def _git() -> Finding:
     remedy = f"Install git {'.'.join(map(str, GIT_AT_LEAST))} or later"
     try:
-        said = subprocess.run(["git", "--version"], capture_output=True, timeout=PROGRAM_SECONDS, check=True)
-    except (OSError, subprocess.SubprocessError):
+        said = run_program(["git", "--version"], PROGRAM_SECONDS).check()
+    except OSError:
         return Finding("git", Grade.BAD, "it is not installed", remedy)
     version = said.stdout.decode(errors="replace").strip().removeprefix("git version ")
     numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
@@ -146,11 +145,8 @@ def _sandbox(settings: Settings) -> Finding:
 
 def _ruff() -> Finding:
     try:
-        program = ruff.find_ruff_bin()
-        said = subprocess.run(
-            [program, "--version"], capture_output=True, timeout=PROGRAM_SECONDS, check=True
-        )
-    except (OSError, subprocess.SubprocessError) as error:
+        said = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
+    except OSError as error:
         return Finding("ruff", Grade.BAD, f"it can't be run: {error}", "Install codeconvoy again")
     return good("ruff", said.stdout.decode(errors="replace").strip().removeprefix("ruff "))
 

@@ -6,7 +6,6 @@ anybody who submits a job can choose the URL.
 
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -16,6 +15,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.forge.protocol import RepositoryName
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.transfer import GitServer
+from codeconvoy.workers.run_program import run_program
 
 GITHUB = "https://github.com"
 _CLOUD_TOKENS = ("GH_TOKEN", "GITHUB_TOKEN")
@@ -172,20 +172,13 @@ def _token_of_gh(host: str, environment: Mapping[str, str]) -> str:
         return ""
     # gh would answer with one of these variables for any host.
     own = {key: value for key, value in environment.items() if key not in (*_CLOUD_TOKENS, *_SERVER_TOKENS)}
+    own |= {"GH_NO_UPDATE_NOTIFIER": "1", "GH_PROMPT_DISABLED": "1"}
     try:
-        done = subprocess.run(
-            [program, "auth", "token", f"--hostname={host}"],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            env={**own, "GH_NO_UPDATE_NOTIFIER": "1", "GH_PROMPT_DISABLED": "1"},
-            timeout=_GH_SECONDS,
-            check=False,
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        reason = f"`gh auth token` has failed: {type(error).__name__}"
+        done = run_program([program, "auth", "token", f"--hostname={host}"], _GH_SECONDS, environment=own)
+    except OSError as error:
+        reason = f"`gh auth token` has failed: {type(error.__cause__ or error).__name__}"
         raise BadInput("pull_request", reason, "Unlock its keyring, or set GH_TOKEN") from error
-    return "" if done.returncode else done.stdout.strip()
+    return "" if done.status else done.stdout.decode(errors="replace").strip()
 
 
 def _checked(host: ForgeHost) -> ForgeHost:

@@ -6,14 +6,13 @@ and unusual transports off. Only `git config --list`, which starts no program, r
 
 import os
 import re
-import signal
-import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from codeconvoy.schemas.errors import Exhausted, Unavailable
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
 _LS_REMOTE_SECONDS = 60.0
@@ -111,32 +110,23 @@ def git(
     if arguments[0] in _CONNECTING and not _has_ssh_command(repository, deadline):
         environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
     try:
-        process = subprocess.Popen(
+        done = run_program(
             [*command, *arguments],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            env={**environment, **_HARMLESS, **(further or {})},
-            start_new_session=True,
+            deadline,
+            given=given,
+            environment={**environment, **_HARMLESS, **(further or {})},
+            own_session=True,  # so that no helper (ssh, remote-https) is left behind
         )
-    except OSError as error:
-        raise Unavailable("git", f"it can't be started: {error}", "Install git") from error
-    try:
-        output, complaint = process.communicate(given, timeout=deadline)
-    except subprocess.TimeoutExpired as late:
+    except ProgramTimeout as late:
         raise Unavailable(
             "git", f"`git {arguments[0]}` took over {deadline:.0f} seconds", "Try again, or see why"
         ) from late
-    finally:
-        if process.poll() is None:
-            # Its helpers (ssh, remote-https) are in its session: none is left behind.
-            os.killpg(process.pid, signal.SIGKILL)
-            process.communicate()
-    if process.returncode != 0:
-        said = complaint.decode("utf-8", "replace")
-        raise_if_full(said)
-        raise _failure(said)
-    output += complaint if with_errors else b""
+    except OSError as error:
+        raise Unavailable("git", f"it can't be started: {error}", "Install git") from error
+    if done.status != 0:
+        raise_if_full(done.errors)
+        raise _failure(done.errors)
+    output = done.stdout + (done.stderr if with_errors else b"")
     return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
 
 

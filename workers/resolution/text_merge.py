@@ -3,7 +3,6 @@
 It runs `git merge-file` instead of libgit2, whose import would double the start time of `convoy merge`.
 """
 
-import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
@@ -11,6 +10,7 @@ from typing import Literal, NamedTuple
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.resolution.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 LABELS = ("ours", "theirs")
 """The names of the sides in conflict markers."""
@@ -61,11 +61,11 @@ def mark_text(sides: Sides, style: Style = "", labels: tuple[str, str] = LABELS)
             file.write_bytes(content)
         command = ("git", *how, "-p", "-L", labels[0], "-L", "base", "-L", labels[1], *files)
         try:
-            done = subprocess.run(command, capture_output=True, check=False, timeout=DEADLINE_SECONDS)
+            done = run_program(command, DEADLINE_SECONDS)
         except FileNotFoundError as missing:
             raise Unavailable("git", "there is no such command", "Install git") from missing
-        except subprocess.TimeoutExpired as late:
+        except ProgramTimeout as late:
             raise Unavailable("git", str(late), "Is the machine overloaded?") from late
-    if done.returncode < 0:  # its output is incomplete
-        raise Unavailable("git", f"it was killed by signal {-done.returncode}", "Is there enough memory?")
-    return None if done.returncode > _MAX_CONFLICTS else MarkedText(done.stdout, done.returncode)
+    if done.status < 0:  # its output is incomplete
+        raise Unavailable("git", f"it was killed by signal {-done.status}", "Is there enough memory?")
+    return None if done.status > _MAX_CONFLICTS else MarkedText(done.stdout, done.status)

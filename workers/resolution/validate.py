@@ -6,17 +6,16 @@ What only some formats need is imported for them: `convoy merge` starts anew for
 """
 
 import re
-import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import PurePosixPath
 from types import MappingProxyType
 
-from ruff import find_ruff_bin  # type: ignore[import-untyped]
-
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.resolution.names import compiled_language, doubled_names
 from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.run_program import ProgramTimeout
+from codeconvoy.workers.run_ruff import CHECK_INPUT, run_ruff
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 LINT_SECONDS = 10
@@ -115,40 +114,28 @@ def _findings(suffix: str, content: bytes, deadline: float) -> dict[tuple[str, s
     """ruff's findings by code and message (without line numbers, which merging moves)."""
     import json
 
-    command = (
-        *(_ruff(), "check", "--isolated", "--no-cache", "--output-format=json", "--exit-zero"),
-        *(f"--select={_LINT_CODES}", f"--ignore={_LINT_IGNORED}", f"--stdin-filename=merged{suffix}", "-"),
+    arguments = (
+        *(*CHECK_INPUT, "--output-format=json", "--exit-zero"),
+        *(f"--select={_LINT_CODES}", f"--ignore={_LINT_IGNORED}", f"--stdin-filename=merged{suffix}"),
     )
     try:
-        run = subprocess.run(
-            command,
-            input=_as_utf8(content),
-            capture_output=True,
-            timeout=max(0.0, deadline - time.monotonic()),
-            env={},
-            check=False,
-        )
-    except subprocess.TimeoutExpired as late:
+        run = run_ruff(*arguments, given=_as_utf8(content), seconds=max(0.0, deadline - time.monotonic()))
+    except FileNotFoundError as missing:
+        raise Unavailable("ruff", str(missing), "Reinstall codeconvoy: ruff comes with it") from missing
+    except ProgramTimeout as late:
         raise Unavailable(
             "ruff", f"it did not end in {LINT_SECONDS} s", "Is the machine overloaded?"
         ) from late
-    if run.returncode < 0:
-        raise Unavailable("ruff", f"it was killed by signal {-run.returncode}", "Is there enough memory?")
-    if run.returncode:
-        raise _NotLinted(f"ruff failed: {run.stderr.decode(errors='replace').strip()[:200]}")
+    if run.status < 0:
+        raise Unavailable("ruff", f"it was killed by signal {-run.status}", "Is there enough memory?")
+    if run.status:
+        raise _NotLinted(f"ruff failed: {run.errors.strip()[:200]}")
     return {
         (finding["code"] or "", _LINE_NUMBER.sub("line", finding["message"])): (
             f"{finding['code'] or 'syntax'}: {finding['message']}"
         )
         for finding in json.loads(run.stdout)
     }
-
-
-def _ruff() -> str:
-    try:
-        return str(find_ruff_bin())
-    except FileNotFoundError as missing:
-        raise Unavailable("ruff", str(missing), "Reinstall codeconvoy: ruff comes with it") from missing
 
 
 def _as_utf8(content: bytes) -> bytes:

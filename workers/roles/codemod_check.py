@@ -5,19 +5,16 @@ list of ours would be wrong after its next release. Each question is asked once 
 """
 
 import re
-import subprocess
 from collections.abc import Mapping
 from functools import lru_cache
 
 import msgspec
-import ruff  # type: ignore[import-untyped]
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.codemod.agents import DEFAULT_TARGET
+from codeconvoy.workers.run_ruff import CHECK_INPUT, run_ruff
 
-TIMEOUT_SECONDS = 30.0
-"""Of one question, which takes 5 ms where the machine has nothing else to do."""
 REFUSED = 2
 """Ruff's exit status for arguments that it does not take."""
 _KINDS: Mapping[str, tuple[RoleKind, ...]] = {
@@ -70,7 +67,7 @@ def check_codemod(role: Role) -> None:
         _check_target(f"{field}.target_version", target)
         if family == "ruff":
             _check_codes(f"{field}.rules", codes, target)
-    except (OSError, subprocess.SubprocessError) as error:
+    except OSError as error:
         reason = f"ruff can't be asked about its options: {error}"
         remedy = "See that `ruff --version` works in the environment of this process"
         raise BadInput(f"roles.{role.name}.provider", reason, remedy) from error
@@ -104,24 +101,18 @@ def _refusal(select: str, target: str) -> str:
     """What ruff has against the arguments, on a text that is empty; nothing: it takes them.
 
     Raises:
-        OSError: it can't be started.
-        subprocess.SubprocessError: it did not answer, or died.
+        OSError: ruff can't be started, has timed out, or was killed.
     """
-    options = ("--isolated", "--no-cache", "--select", select, "--target-version", target)
-    command = (ruff.find_ruff_bin(), "check", *options, "-")
-    done = subprocess.run(command, input=b"", capture_output=True, timeout=TIMEOUT_SECONDS)
-    if done.returncode not in (0, 1, REFUSED):  # 1: findings, such as a missing docstring
-        done.check_returncode()
-    said = done.stderr.decode(errors="replace").strip()
-    return (said or "it gives no reason") if done.returncode == REFUSED else ""
+    done = run_ruff(*CHECK_INPUT, "--select", select, "--target-version", target)
+    done.check((0, 1, REFUSED))  # 1: findings, such as a missing docstring
+    return (done.errors.strip() or "it gives no reason") if done.status == REFUSED else ""
 
 
 def _prefixes() -> list[str]:
     """What codes of ruff's rules begin with, for a remedy; none where a later ruff tells it otherwise."""
-    command = (ruff.find_ruff_bin(), "linter", "--output-format", "json")
-    said = subprocess.run(command, capture_output=True, timeout=TIMEOUT_SECONDS, check=True).stdout
+    listed = run_ruff("linter", "--output-format", "json").check().stdout
     try:
-        linters = msgspec.json.decode(said, type=tuple[_Linter, ...])
+        linters = msgspec.json.decode(listed, type=tuple[_Linter, ...])
     except msgspec.MsgspecError:
         return []
     found = ((one.prefix,) if one.prefix else (part.prefix for part in one.categories) for one in linters)

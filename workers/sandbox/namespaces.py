@@ -4,7 +4,6 @@ import asyncio
 import logging
 import os
 import socket
-import subprocess
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -12,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
 from codeconvoy.workers.sandbox.launcher.child import counts_processes_by_namespace
 from codeconvoy.workers.sandbox.launcher.plan import NOBODY, SOCKETS, write_setting
 
@@ -48,12 +48,10 @@ class Namespaces:
             argv = [sys.executable, "-I", "-S", "-c", _START_LAYER, str(Path(__file__).parent)]
             argv += map(str, (*passed, int(renames), *directories))
             try:
-                done = subprocess.run(
-                    argv, capture_output=True, env={}, pass_fds=passed, timeout=OPEN_SECONDS
-                )
-            except subprocess.TimeoutExpired as error:
+                done = run_program(argv, OPEN_SECONDS, environment={}, descriptors=passed)
+            except ProgramTimeout as error:
                 raise Unavailable("Sandbox", "mounting its shared files has timed out", _REMEDY) from error
-            if done.returncode != 0:
+            if done.status != 0:
                 logger.info("copying files, since an overlay is unavailable: %r", done.stderr)
                 return False
             _, [root], _, _ = socket.recv_fds(ours, 1, 1, socket.MSG_CMSG_CLOEXEC)

@@ -7,11 +7,12 @@ process that was killed, and `remove_left_over` removes it.
 import fcntl
 import os
 import secrets
-import subprocess
 import tempfile
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 _PREFIX = "codeconvoy-scratch"
 _REMOVE_SECONDS = 30.0
@@ -43,12 +44,10 @@ class ScratchDirectory:
 
     def remove_in_background(self) -> None:
         """Leave the removal, and the lock, to a process that may outlive this one: a disk can be slow."""
+        argv = ("/bin/sh", "-c", 'exec >/dev/null 2>&1; rm -rf --one-file-system -- "$0" &', self.path)
         try:
-            subprocess.run(
-                ("/bin/sh", "-c", 'rm -rf --one-file-system -- "$0" >/dev/null 2>&1 &', self.path),
-                pass_fds=(self._lock,),
-                start_new_session=True,
-            )
+            with suppress(ProgramTimeout):  # the directory stays for `remove_left_over`
+                run_program(argv, _REMOVE_SECONDS, descriptors=(self._lock,), own_session=True)
         finally:
             os.close(self._lock)
 
@@ -59,15 +58,11 @@ def remove_tree(path: Path) -> None:
     A process of its own does it, for half a minute at most. What is left then is removed at the next start.
     """
     remove = ("rm", "-rf", "--one-file-system", "--", str(path))
-    try:
-        if subprocess.run(remove, capture_output=True, timeout=_REMOVE_SECONDS).returncode != 0:
+    with suppress(ProgramTimeout):  # the lock goes, the directory stays for `remove_left_over`
+        if run_program(remove, _REMOVE_SECONDS).status != 0:
             # A directory that its owner may not write to. `chmod -R` follows no symlink that it finds.
-            subprocess.run(
-                ("chmod", "-R", "u+rwX", "--", str(path)), capture_output=True, timeout=_REMOVE_SECONDS
-            )
-            subprocess.run(remove, capture_output=True, timeout=_REMOVE_SECONDS)
-    except subprocess.TimeoutExpired:  # the lock goes, the directory stays for `remove_left_over`
-        return
+            run_program(("chmod", "-R", "u+rwX", "--", path), _REMOVE_SECONDS)
+            run_program(remove, _REMOVE_SECONDS)
 
 
 def discard_tree(path: Path) -> None:

@@ -1,18 +1,15 @@
 """Applies ruff's fixes to source text, in a subprocess that sees no file."""
 
-import asyncio
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 import msgspec
-import ruff  # type: ignore[import-untyped]
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.agents.codemod.source import Rewrite
-
-TIMEOUT_SECONDS = 30.0
-"""Deadline of one call; a file of 5,000 lines takes 20 ms."""
+from codeconvoy.workers.run_program import ProgramTimeout
+from codeconvoy.workers.run_ruff import CHECK_INPUT, RUFF_SECONDS, run_ruff_async
 
 
 class _Fix(msgspec.Struct):
@@ -39,34 +36,18 @@ class RuffFinding(msgspec.Struct, frozen=True):
 
 
 async def _ruff(arguments: Sequence[str], content: bytes) -> bytes:
-    """Ruff's answer to the text on its stdin; ended when the caller is cancelled.
+    """Lint a text, and return ruff's output.
 
     Raises:
         AgentError: it could not read the text (not retryable), or took too long (retryable).
     """
-    process = await asyncio.create_subprocess_exec(
-        ruff.find_ruff_bin(),
-        "check",
-        "--isolated",
-        "--no-cache",
-        *arguments,
-        "-",
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-    )
     try:
-        async with asyncio.timeout(TIMEOUT_SECONDS):
-            out, err = await process.communicate(content)
-    except TimeoutError:
-        raise AgentError(f"ruff took more than {TIMEOUT_SECONDS:g} s", retryable=True) from None
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    if process.returncode not in (0, 1):  # 1: findings
-        raise AgentError(f"ruff: {err.decode(errors='replace').strip()[-500:]}")
-    return out
+        done = await run_ruff_async(*CHECK_INPUT, *arguments, given=content)
+    except ProgramTimeout:
+        raise AgentError(f"ruff took more than {RUFF_SECONDS:g} s", retryable=True) from None
+    if done.status not in (0, 1):  # 1: findings
+        raise AgentError(f"ruff: {done.errors.strip()[-500:]}")
+    return done.stdout
 
 
 async def findings(

@@ -2,13 +2,13 @@
 
 import os
 import re
-import subprocess
 from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.agents.coding.presets import Login, Preset, presets
 from codeconvoy.workers.agents.coding.program import AgentProgram
+from codeconvoy.workers.run_program import run_program
 
 HELP_SECONDS = 60.0
 """Some programs take seconds to start, and longer on a busy machine."""
@@ -27,18 +27,15 @@ def check_program(program: AgentProgram) -> None:
         return
     remedy = f"Run `{preset.install}` where its worker runs"
     argv = [program.path, *_subcommand(preset), "--help"]
-    environment = os.environ
     try:
         # In a repository some programs load what it configures.
-        ended = subprocess.run(
-            argv, cwd=os.sep, env=environment, capture_output=True, timeout=HELP_SECONDS, check=False
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
+        ended = run_program(argv, HELP_SECONDS, directory=os.sep)
+    except OSError as error:
         raise BadInput(field, f"{preset.title} does not run: {error}", remedy) from error
-    printed = (ended.stdout + ended.stderr).decode(errors="replace").strip()
-    if ended.returncode:
+    printed = ended.printed.strip()
+    if ended.status:
         last = printed.rpartition("\n")[2][:MAX_CAUSE_CHARS]
-        reason = f"{preset.title} does not run: exit status {ended.returncode}: {last or 'no reason'}"
+        reason = f"{preset.title} does not run: exit status {ended.status}: {last or 'no reason'}"
         raise BadInput(field, reason, remedy)
     known = set(re.findall(r"--[\w-]+", printed))
     if missing := sorted(_options(preset) - known):
@@ -56,11 +53,9 @@ def _check_login(program: AgentProgram, directory: Path, login: Login) -> None:
     }
     argv = [program.path, *login.check]
     try:
-        ended = subprocess.run(
-            argv, cwd=os.sep, env=environment, capture_output=True, timeout=HELP_SECONDS, check=False
-        )
-        reason = "" if ended.returncode == 0 else "it is not logged in, or its login has run out"
-    except (OSError, subprocess.TimeoutExpired) as error:
+        ended = run_program(argv, HELP_SECONDS, environment=environment, directory=os.sep)
+        reason = "" if ended.status == 0 else "it is not logged in, or its login has run out"
+    except OSError as error:
         reason = str(error)
     if reason:
         field = f"roles.{program.model.name}.options.login"

@@ -60,7 +60,7 @@ def test_large_yaml_is_not_looked_at() -> None:
 
 
 def test_a_ruff_that_fails_speaks_against_the_merge(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(validate, "find_ruff_bin", lambda: "/bin/false")
+    monkeypatch.setattr("ruff.find_ruff_bin", lambda: "/bin/false")
     assert objections("a.py", MERGED, [GOOD]) == ("ruff failed: ",)
 
 
@@ -111,7 +111,7 @@ def test_a_busy_machine_does_not_speak_against_the_merge(
     killed.write_text("#!/bin/sh\nkill -9 $$\n")
     killed.chmod(0o755)
     with monkeypatch.context() as patched, pytest.raises(Unavailable, match="killed by signal 9"):
-        patched.setattr(validate, "find_ruff_bin", lambda: killed)
+        patched.setattr("ruff.find_ruff_bin", lambda: killed)
         objections("a.py", MERGED, [GOOD])
     monkeypatch.setattr(validate, "LINT_SECONDS", 0)
     with pytest.raises(Unavailable, match="did not end in 0 s"):
@@ -122,6 +122,6 @@ def test_a_missing_ruff_is_said_with_the_remedy(monkeypatch: pytest.MonkeyPatch)
     def missing() -> str:
         raise FileNotFoundError("no ruff here")
 
-    monkeypatch.setattr(validate, "find_ruff_bin", missing)
+    monkeypatch.setattr("ruff.find_ruff_bin", missing)
     with pytest.raises(Unavailable, match=r"no ruff here.*Reinstall"):
         objections("a.py", MERGED, [GOOD])

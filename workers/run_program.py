@@ -1,0 +1,143 @@
+"""Runs a short-lived program to its end, with a timeout.
+
+Every failure is an `OSError`: the system's own if the program can't be started, or one of the two below.
+"""
+
+import os
+import signal
+import subprocess
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import IO, NamedTuple
+
+Argv = Sequence[str | os.PathLike[str]]
+
+
+class ProgramTimeout(TimeoutError):
+    """A program has exceeded its timeout, and was killed."""
+
+    def __init__(self, argv: Argv, seconds: float) -> None:
+        super().__init__(str(subprocess.TimeoutExpired(argv, seconds)))
+
+
+class ProgramFailed(ChildProcessError):
+    """A program has ended with an exit status that its caller does not accept."""
+
+    def __init__(self, argv: Argv, status: int) -> None:
+        super().__init__(str(subprocess.CalledProcessError(status, argv)))
+
+
+class ProgramResult(NamedTuple):
+    """The exit status and the output of a program that has ended."""
+
+    argv: Argv
+    status: int
+    """The exit status, or the negated number of the signal that killed the program."""
+    stdout: bytes
+    stderr: bytes
+
+    @property
+    def printed(self) -> str:
+        """Standard output followed by standard error, as text."""
+        return (self.stdout + self.stderr).decode(errors="replace")
+
+    @property
+    def errors(self) -> str:
+        """Standard error, as text."""
+        return self.stderr.decode(errors="replace")
+
+    def check(self, accepted: Sequence[int] = (0,)) -> "ProgramResult":
+        """Return this result, or raise `ProgramFailed` if its status is not accepted."""
+        if self.status not in accepted:
+            raise ProgramFailed(self.argv, self.status)
+        return self
+
+
+def run_program(
+    argv: Argv,
+    seconds: float,
+    *,
+    given: bytes = b"",
+    environment: Mapping[str, str] | None = None,
+    directory: str | None = None,
+    descriptors: Sequence[int] = (),
+    own_session: bool = False,
+) -> ProgramResult:
+    """Run a program and collect its output. A timeout or an interrupt kills it.
+
+    Args:
+        argv: the program and its arguments. No shell reads them.
+        seconds: the timeout.
+        given: the standard input.
+        environment: the whole environment; by default that of this process.
+        directory: the working directory.
+        descriptors: open files that the program inherits.
+        own_session: detach the program from the terminal. Its children are then killed with it.
+
+    Raises:
+        ProgramTimeout: it has not ended in time.
+        OSError: it can't be started.
+    """
+    with subprocess.Popen(
+        argv,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        env=environment,
+        cwd=directory,
+        pass_fds=descriptors,
+        start_new_session=own_session,
+    ) as process:
+        try:
+            stdout, stderr = process.communicate(given, timeout=seconds)
+        except subprocess.TimeoutExpired as late:
+            raise ProgramTimeout(argv, seconds) from late
+        finally:
+            if process.poll() is None:
+                _kill(process.pid, own_session)
+    return ProgramResult(argv, process.returncode, stdout, stderr)
+
+
+async def run_program_async(
+    argv: Argv,
+    seconds: float,
+    *,
+    given: bytes | IO[bytes] = b"",
+    output: IO[bytes] | None = None,
+    environment: Mapping[str, str] | None = None,
+    directory: str | None = None,
+    own_session: bool = False,
+) -> ProgramResult:
+    """Run a program as `run_program` does, without blocking the event loop. Cancelling kills it.
+
+    The call waits until all pipes are closed, also by processes that the program leaves in the background.
+    To avoid that, pass files for `given` and for `output`, which then receives both output streams.
+    """
+    import asyncio  # `convoy merge` imports this module, and starts anew for each file
+
+    process = await asyncio.create_subprocess_exec(
+        *argv,
+        stdin=subprocess.PIPE if isinstance(given, bytes) else given,
+        stdout=output or subprocess.PIPE,
+        stderr=output or subprocess.PIPE,
+        env=environment,
+        cwd=directory,
+        start_new_session=own_session,
+    )
+    try:
+        async with asyncio.timeout(seconds):
+            if process.stdin is not None and not given:
+                process.stdin.close()  # before Python 3.12, `communicate` leaves it open if there is no input
+            stdout, stderr = await process.communicate(given if isinstance(given, bytes) and given else None)
+    except TimeoutError:
+        raise ProgramTimeout(argv, seconds) from None
+    finally:
+        if process.returncode is None:
+            _kill(process.pid, own_session)
+        status = await process.wait()
+    return ProgramResult(argv, status, stdout or b"", stderr or b"")
+
+
+def _kill(pid: int, with_session: bool) -> None:
+    with suppress(ProcessLookupError):
+        (os.killpg if with_session else os.kill)(pid, signal.SIGKILL)

@@ -286,5 +286,5 @@ _SUSPECT = re.compile("|".join(re.escape(needle) for rule in _RULES for needle i
 _SHORT = 200
 """Characters up to which one search for all needles is faster than one for each."""
 
-BY_SHAPE = Redactor()
+PATTERN_REDACTOR = Redactor()
 """That of who holds no secrets."""

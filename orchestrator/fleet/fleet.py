@@ -29,7 +29,7 @@ from codeconvoy.workers.projection.record_reader import RecordReader
 from codeconvoy.workers.projection.stored_fields import LogEnds, StoredFields
 from codeconvoy.workers.projection.task_records import TaskRecords
 from codeconvoy.workers.projection.workspaces import StoredWorkspaces
-from codeconvoy.workers.redact import BY_SHAPE, Redactor
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.store.partition_state import RedisStore
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -66,7 +66,7 @@ class Fleet:
     credentials: Credentials
     settings: WorkerSettings
     now: Callable[[], int] = now_ms
-    redact: Redactor = BY_SHAPE
+    redact: Redactor = PATTERN_REDACTOR
     """Redacts the secrets of this process."""
     tracing: Tracing = OFF
     keep: Keep = KEEP

@@ -25,7 +25,7 @@ from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.detector.answers import merge_task_of
-from codeconvoy.workers.redact import BY_SHAPE
+from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
@@ -203,7 +203,7 @@ class Story:
                 checkouts=checkouts,
                 agent_id=agent.name,
                 writer=self.place.world.access.writer,
-                redact=BY_SHAPE,
+                redact=PATTERN_REDACTOR,
             )
             ends = asyncio.get_running_loop().time() + 3_600
             try:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.trailers import one_line
-from codeconvoy.workers.redact import BY_SHAPE
+from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 _MARKUP = re.compile(r"[\\`*_\[\]<>&|~$]")
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
@@ -14,12 +14,12 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
 
 def inline(text: str, limit: int) -> str:
     """Return a text as one line of Markdown without markup, mentions, references or secrets."""
-    return _MARKUP.sub(r"\\\g<0>", defuse(one_line(BY_SHAPE(text), limit)))
+    return _MARKUP.sub(r"\\\g<0>", defuse(one_line(PATTERN_REDACTOR(text), limit)))
 
 
 def block(text: str, limit: int) -> str:
     """Return a text as a code block that it can't end, without mentions, references, markers or secrets."""
-    text = _CONTROL.sub("", BY_SHAPE(text)).strip("\n")
+    text = _CONTROL.sub("", PATTERN_REDACTOR(text)).strip("\n")
     text = defuse(text[:limit] + "…" * (len(text) > limit)).replace("<!--", "<!\N{ZERO WIDTH SPACE}--")
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
     return f"{fence}text\n{text}\n{fence}"

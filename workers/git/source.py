@@ -23,7 +23,7 @@ from pygit2.enums import RepositoryOpenFlag
 
 from codeconvoy.schemas.errors import AccessDenied, BadInput, Unavailable
 from codeconvoy.workers.git.command import DEADLINE_SECONDS, GitFailed, default_branch, git, remote_refs
-from codeconvoy.workers.redact import BY_SHAPE
+from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
 """Of a repository's path or URL."""
@@ -117,7 +117,7 @@ def locate(repository: str) -> Local | Remote:
         raise BadInput("repository", f"{scheme}:// is not a scheme that is used here", _use_schemes())
     if not parts.hostname or parts.hostname.startswith("-"):
         raise BadInput("repository", "the URL names no host", _use_schemes())
-    if parts.password is not None or BY_SHAPE(repository) != repository:
+    if parts.password is not None or PATTERN_REDACTOR(repository) != repository:
         raise BadInput(
             "repository",
             "the URL holds a password or a token, which the log would keep for ever",

@@ -53,7 +53,7 @@ from codeconvoy.workers.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.engine.handler import AWAY, Handler
 from codeconvoy.workers.projection.protocol import Records, Workspaces
-from codeconvoy.workers.redact import BY_SHAPE, Redact
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, redact_payload
@@ -110,7 +110,7 @@ class TaskHandler(Handler):
         workspaces: Workspaces,
         records: Records,
         writer: ProposalWriter,
-        redact: Redact = BY_SHAPE,
+        redact: Redact = PATTERN_REDACTOR,
         tracing: Tracing = OFF,
         reader: Reader | None = None,
         folders: Sequence[Path] = (),

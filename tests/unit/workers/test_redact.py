@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from codeconvoy.orchestrator.fleet.logs import Discreet
-from codeconvoy.workers.redact import BY_SHAPE, MARK, Redactor, url_secrets
+from codeconvoy.workers.redact import MARK, PATTERN_REDACTOR, Redactor, url_secrets
 
 HEX = "d41d8cd98f00b204e9800998ecf8427e"
 KEY = "-----BEGIN RSA PRIVATE KEY-----\nMIIEowIBAAKCAQEAx1\nq83/Zb+Q==\n-----END RSA PRIVATE KEY-----"
@@ -32,7 +32,7 @@ KNOWN = "canary/pass+word&1"
 @pytest.mark.parametrize("token", TOKENS)
 def test_a_token_is_known_by_its_shape(token: str) -> None:
     for text in ("{}", "a {} b", '"{}"', "key={}\n", "https://{}@github.com/x", "({},)", '\\"{}\\"'):
-        assert BY_SHAPE(text.format(token)) == text.format(MARK)
+        assert PATTERN_REDACTOR(text.format(token)) == text.format(MARK)
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_a_token_is_known_by_its_shape(token: str) -> None:
     ],
 )
 def test_a_secret_is_known_by_what_stands_around_it(text: str, left: str) -> None:
-    assert BY_SHAPE(text) == left
+    assert PATTERN_REDACTOR(text) == left
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_a_secret_is_known_by_what_stands_around_it(text: str, left: str) -> Non
     ],
 )
 def test_ordinary_code_is_left_alone(text: str) -> None:
-    assert BY_SHAPE(text) == text
+    assert PATTERN_REDACTOR(text) == text
 
 
 def test_what_is_known_is_struck_out_in_every_spelling() -> None:
@@ -104,7 +104,7 @@ def test_a_secret_never_gets_through_and_the_rest_does(before: str, secret: str,
     redact = Redactor(frozenset({KNOWN}))
     text = f"{before} {secret} {after}"
     assert secret not in redact(text)
-    if BY_SHAPE(before) == before and BY_SHAPE(after) == after:
+    if PATTERN_REDACTOR(before) == before and PATTERN_REDACTOR(after) == after:
         assert redact(text).endswith(after) and redact(text).startswith(before)
     assert redact(redact(text)) == redact(text)
 

@@ -10,7 +10,7 @@ from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.redact import BY_SHAPE, Redact
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 
 KEEP_SECONDS = 60
 POLL_SECONDS = 0.2
@@ -45,7 +45,7 @@ _ACTIVITIES = msgspec.msgpack.Decoder(Activity)
 class RedisActivities:
     """Writes and reads what agents do, by task."""
 
-    def __init__(self, redis: Redis, prefix: str, redact: Redact = BY_SHAPE) -> None:
+    def __init__(self, redis: Redis, prefix: str, redact: Redact = PATTERN_REDACTOR) -> None:
         self._redis, self._prefix, self._redact = redis, prefix, redact
 
     async def write(self, task_id: str, activity: Activity) -> None:

@@ -16,7 +16,7 @@ from typing_extensions import override
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, ModelUnavailable, Provider, Reply
 from codeconvoy.workers.llm.safeguards.shared_state import Cells
-from codeconvoy.workers.redact import BY_SHAPE, Redactor
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 
 FAILURES = 3
 OPEN_SECONDS = 30.0
@@ -140,7 +140,7 @@ class BreakingProvider(Provider):
         name: str,
         cells: Cells[BreakerState],
         limits: BreakerLimits,
-        redact: Redactor = BY_SHAPE,
+        redact: Redactor = PATTERN_REDACTOR,
     ) -> None:
         """`name` is the cell's: one for each provider, server and model."""
         self.name = provider.name

@@ -73,7 +73,7 @@ from codeconvoy.workers.llm.safeguards.shared_state import (
     RunCells,
 )
 from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProvider
-from codeconvoy.workers.redact import BY_SHAPE, Redactor
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 
 KEEP_SECONDS = 3_600
 """How long a breaker or a line that nobody uses is remembered."""
@@ -160,7 +160,7 @@ class Chain:
     clock: Callable[[], float]
     tracing: Tracing = OFF
     budget_log: BudgetLog = NO_LOG
-    redact: Redactor = BY_SHAPE
+    redact: Redactor = PATTERN_REDACTOR
     prompts: PromptStore | None = None
     """None: no copies are kept."""
     now: Callable[[], int] = lambda: time.time_ns() // 1_000_000

@@ -23,7 +23,7 @@ from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply, fingerprint
-from codeconvoy.workers.redact import BY_SHAPE, Redactor
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.store.scripts import reached
 
 TTL_SECONDS = 3_600
@@ -121,7 +121,7 @@ class RecordedProvider(Provider):
         store: ReplyStore,
         metrics: ModelMetrics,
         tracing: Tracing = OFF,
-        redact: Redactor = BY_SHAPE,
+        redact: Redactor = PATTERN_REDACTOR,
     ) -> None:
         """`name` tells servers apart that speak the same API."""
         self.name = provider.name

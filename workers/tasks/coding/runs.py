@@ -28,7 +28,7 @@ from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
-from codeconvoy.workers.redact import BY_SHAPE, Redact
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
@@ -61,7 +61,7 @@ class Tools:
     writer: ProposalWriter
     activities: RedisActivities
     agent_id: str
-    redact: Redact = BY_SHAPE
+    redact: Redact = PATTERN_REDACTOR
     user: UserSetup = field(default_factory=UserSetup)
     lens: str = "correctness"
     """What the role looks for as a reviewer."""

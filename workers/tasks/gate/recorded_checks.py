@@ -9,7 +9,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
 from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, GateRecord
 from codeconvoy.workers.engine.handler import AWAY
-from codeconvoy.workers.redact import BY_SHAPE, Redact
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.tasks.gate.checker import Checker, CheckRequest
 from codeconvoy.workers.tasks.gate.search import CheckRun, latest_failures
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -28,7 +28,7 @@ class RecordedChecks:
 
     checker: Checker
     writer: ProposalWriter
-    redact: Redact = BY_SHAPE
+    redact: Redact = PATTERN_REDACTOR
 
     async def run(self, request: CheckRequest, step: str, earlier: Sequence[CheckRun]) -> CheckRun:
         """Run the check once. `earlier` are the runs on the same tree."""

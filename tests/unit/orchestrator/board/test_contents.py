@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.board.text import displayed, redacted_lines
 from codeconvoy.orchestrator.views.conflict_sides import Opened
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.projection.protocol import SeenFile
-from codeconvoy.workers.redact import BY_SHAPE, Redactor
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.resolution.object_store import file_entry
 from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.three_way import Clash, MergedTree
@@ -41,7 +41,7 @@ def test_a_file_keeps_its_name_in_every_kind_of_diff(path):
 
 
 def test_lines_have_their_numbers_on_both_sides():
-    (shown,) = fold_diffs(diff({"a": b"1\n2\n3\n"}, {"a": b"1\nx\ny\n3\n"}), BY_SHAPE)
+    (shown,) = fold_diffs(diff({"a": b"1\n2\n3\n"}, {"a": b"1\nx\ny\n3\n"}), PATTERN_REDACTOR)
     assert [(row.old, row.new, row.text) for row in shown.rows[1:]] == [
         (1, 1, " 1"),
         (2, None, "-2"),
@@ -55,11 +55,11 @@ def test_lines_have_their_numbers_on_both_sides():
 def test_what_does_not_fit_is_folded_and_every_line_can_be_reached():
     sizes = {"a": 2_500, **dict.fromkeys("bcd", MAX_FILE_LINES - 1), "e": 1}
     files = diff({}, {path: b"".join(b"%d\n" % n for n in range(size)) for path, size in sizes.items()})
-    assert [one.file.path for one in fold_diffs(files, BY_SHAPE) if one.rows is None] == ["a", "d"]
-    pages = [fold_diffs(files, BY_SHAPE, "a", page)[0].rows for page in (1, 2, 3)]
+    assert [one.file.path for one in fold_diffs(files, PATTERN_REDACTOR) if one.rows is None] == ["a", "d"]
+    pages = [fold_diffs(files, PATTERN_REDACTOR, "a", page)[0].rows for page in (1, 2, 3)]
     assert max(map(len, pages)) == MAX_PAGE_LINES
     assert [row.new for rows in pages for row in rows if row.new] == list(range(1, 2_501))
-    assert fold_diffs(diff({}, {"min.js": b"x" * 300_000}), BY_SHAPE)[0].rows is None
+    assert fold_diffs(diff({}, {"min.js": b"x" * 300_000}), PATTERN_REDACTOR)[0].rows is None
 
 
 def test_secrets_are_removed_and_lines_keep_their_numbers():
@@ -73,7 +73,7 @@ def test_secrets_are_removed_and_lines_keep_their_numbers():
 
 
 def test_invisible_characters_are_spelled_out():
-    assert displayed("a\u202eb\x1b\udcff\tü\n", BY_SHAPE) == "a\\u202eb\\x1b\\udcff\tü\n"
+    assert displayed("a\u202eb\x1b\udcff\tü\n", PATTERN_REDACTOR) == "a\\u202eb\\x1b\\udcff\tü\n"
 
 
 def edit(ours, form):

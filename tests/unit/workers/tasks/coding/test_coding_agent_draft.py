@@ -17,7 +17,7 @@ from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.agents.coding.run import MAX_SESSION_BYTES, AgentRun
 from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.projection.draft_parts import join_draft
-from codeconvoy.workers.redact import BY_SHAPE
+from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.tasks.coding import drafts
 from codeconvoy.workers.tasks.coding.editing import EditRound
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
@@ -70,7 +70,9 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
         activities=none,
         session_id="s1",
     )
-    work = Done(SimpleNamespace(program=program, writer=writer, redact=BY_SHAPE, checkouts=None), agent, none)
+    work = Done(
+        SimpleNamespace(program=program, writer=writer, redact=PATTERN_REDACTOR, checkouts=None), agent, none
+    )
     work._proposed = proposed
     return work
 

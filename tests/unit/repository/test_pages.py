@@ -30,7 +30,7 @@ from codeconvoy.workers.roles.registry import load_roles
 from tests.support.pages import PAGES, ROOT, Block, anchors, blocks, check_command, commands, inline
 
 DOCS = ROOT / "docs"
-LANGUAGES = {"sh", "console", "yaml", "toml", "json", "python", "dockerfile", "mermaid", "text"}
+LANGUAGES = {"sh", "console", "yaml", "toml", "json", "python", "dockerfile", "text"}
 """`text` is output, or a drawing."""
 KEYS = dict.fromkeys(("anthropic", "openai", "gemini", "gpu"), "a-key")
 JOB: Mapping[str, Any] = {"goal": "A goal", "files": ["**"], "pipeline": {"generate": ["isort"]}}
@@ -161,6 +161,13 @@ def test_pages_that_the_source_names_exist() -> None:
         assert not anchor or anchor in anchors(ROOT / path), f"{file} names {path}#{anchor}"
 
 
+def test_source_files_that_the_pages_name_exist() -> None:
+    texts = {token.content for page in PAGES for token in inline(page) if token.type == "code_inline"}
+    named = [text for text in texts if re.fullmatch(rf"(?:{'|'.join(SOURCE)})/[\w./-]+", text)]
+    assert named
+    assert [path for path in named if not (ROOT / path).exists()] == []
+
+
 def test_every_page_is_linked_from_the_readme() -> None:
     linked = {str(token.attrs.get("href")) for token in inline(ROOT / "README.md")}
     assert {str(page.relative_to(ROOT)) for page in PAGES} - linked <= {"README.md"}
@@ -238,10 +245,10 @@ def rows(of: inspect.Type, above: str = "") -> Iterator[tuple[str, str]]:
             yield from rows(inner.item_type, f"{name}[].")
 
 
-def test_the_table_of_a_job_has_all_fields_with_their_defaults() -> None:
-    page = (DOCS / "reference/job-file.md").read_text().partition("## All fields")[2]
+def test_the_tables_of_a_job_have_all_fields_with_their_defaults() -> None:
+    page = (DOCS / "reference/job-file.md").read_text()
     table = re.findall(r"^\| `(\S+)` \| .+ \| (?:`(.+)` )?\|$", page, re.MULTILINE)
-    assert table == list(rows(inspect.type_info(JobSpec)))
+    assert sorted(table) == sorted(rows(inspect.type_info(JobSpec)))
 
 
 def test_submissions_are_as_described() -> None:

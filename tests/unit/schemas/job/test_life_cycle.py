@@ -1,45 +1,37 @@
-"""The picture in `docs/design/architecture.md` shows the table of a task's life as it is.
+"""`docs/design/architecture.md` shows the transitions of a task as they are.
 
-`python -m tests.unit.test_job_life_cycle` draws it anew.
+`python -m tests.unit.schemas.job.test_life_cycle` writes its table again.
 """
 
 import re
+from collections import defaultdict
 
 from codeconvoy.schemas.job.state import TRANSITIONS, TaskEvent, TaskStatus
 from tests.support.pages import ROOT
 
 PAGE = ROOT / "docs" / "design" / "architecture.md"
-_PICTURE = re.compile(r"```mermaid\n.*?```", re.DOTALL)
+HEADER = "| status | event | next status |\n|---|---|---|\n"
+_TABLE = re.compile(re.escape(HEADER) + r"(?:\|.*\n)*")
 OPEN = [status for status in TaskStatus if status.is_open]
 
 
-def picture() -> str:
-    """Draw the table. What can happen to every open task is one arrow."""
-    always = {
-        event: to
-        for event in TaskEvent
-        if len({TRANSITIONS.get((status, event)) for status in OPEN}) == 1
-        and (to := TRANSITIONS.get((OPEN[0], event))) is not None
-    }
-    arrows = ["    state open {", f"        [*] --> {TaskStatus.DISPATCHED}"]
-    arrows += [
-        f"        {before} --> {after}: {event}"
-        for (before, event), after in TRANSITIONS.items()
-        if before.is_open and event not in always
-    ]
-    arrows += ["    }", "    [*] --> open"]
-    arrows += [f"    open --> {to}: {event}" for event, to in always.items()]
-    arrows += [
-        f"    {before} --> {after}: {event}"
-        for (before, event), after in TRANSITIONS.items()
-        if not before.is_open
-    ]
-    arrows += [f"    {status} --> [*]" for status in TaskStatus if not status.is_open]
-    return "```mermaid\nstateDiagram-v2\n" + "\n".join(arrows) + "\n```"
+def table() -> str:
+    """Write the transitions, with one row for all statuses that an event takes to the same one."""
+    sources = defaultdict(list)
+    for (before, event), after in TRANSITIONS.items():
+        sources[event, after].append(before)
+    rows = []
+    for (event, after), statuses in sources.items():
+        if set(OPEN) <= set(statuses):
+            names = ["any open one", *(f"`{status}`" for status in statuses if not status.is_open)]
+        else:
+            names = [f"`{status}`" for status in statuses]
+        rows.append(f"| {', '.join(names)} | {event} | `{after}` |\n")
+    return HEADER + "".join(rows)
 
 
-def test_the_picture_shows_the_table_as_it_is() -> None:
-    assert _PICTURE.findall(PAGE.read_text()) == [picture()]
+def test_the_page_shows_the_transitions_as_they_are() -> None:
+    assert _TABLE.findall(PAGE.read_text()) == [table()]
 
 
 def test_every_open_task_has_a_deadline_that_takes_it_on_and_every_answer_ends_its_round() -> None:
@@ -59,4 +51,4 @@ def test_every_open_task_has_a_deadline_that_takes_it_on_and_every_answer_ends_i
 
 
 if __name__ == "__main__":
-    PAGE.write_text(_PICTURE.sub(lambda _: picture(), PAGE.read_text()))
+    PAGE.write_text(_TABLE.sub(lambda _: table(), PAGE.read_text()))

@@ -1,0 +1,25 @@
+"""A hook of MkDocs: puts the help of each command into the reference, with Typer's own generator."""
+
+import re
+
+import typer
+from typer.cli import get_docs_for_click
+
+from codeconvoy.orchestrator.cli import make_app
+
+MARKER = "<!-- the help of each command -->"
+_SUBCOMMANDS = re.compile(r"^\*\*Commands\*\*:\n\n(?:\* .*\n)+", re.MULTILINE)
+_HELP_OPTION = re.compile(r"^\* `--help`.*\n", re.MULTILINE)
+_EMPTY_OPTIONS = re.compile(r"^\*\*Options\*\*:\n\n(?!\* )", re.MULTILINE)
+
+
+def on_page_markdown(markdown: str, **_: object) -> str:
+    """Replace the marker by a section for each command."""
+    if MARKER not in markdown:
+        return markdown
+    convoy = typer.main.get_command(make_app())
+    text = get_docs_for_click(obj=convoy, ctx=typer.Context(convoy), name="convoy")
+    # The table of contents lists the commands already, and every command has --help.
+    for repetition in (_SUBCOMMANDS, _HELP_OPTION, _EMPTY_OPTIONS):
+        text = repetition.sub("", text)
+    return markdown.replace(MARKER, f"#{text}")  # the page has its own title

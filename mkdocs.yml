@@ -1,0 +1,79 @@
+# The manual as a site: `make docs`. It loads nothing from other hosts, and needs only a static file server.
+site_name: codeconvoy
+site_description: Many coding agents on one git repository, and one branch with everybody's work
+site_dir: build/site
+use_directory_urls: false
+exclude_docs: /command_help.py
+hooks: [docs/command_help.py]
+
+theme:
+  name: material
+  font: false # the theme's fonts come from Google
+  icon: { logo: material/source-merge }
+  features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs, search.highlight]
+  palette:
+    - { media: "(prefers-color-scheme: light)", scheme: default, primary: black }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: black }
+
+plugins:
+  - search: { separator: '[\s\-_.,:/`]+' } # so that "grace" finds CONVOY_GRACE_SECONDS
+
+# Only what a forge renders too: the pages are also read as plain files.
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: { permalink: true }
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+nav:
+  - Start:
+      - Overview: README.md
+      - start/getting-started.md
+      - start/coding-agents.md
+      - start/project.md
+  - Guides:
+      - Run jobs:
+          - guides/team.md
+          - guides/gate.md
+          - guides/weakened-tests.md
+          - guides/conflicts.md
+          - guides/branches.md
+          - guides/pull-requests.md
+          - guides/board.md
+          - guides/history.md
+          - guides/bulk-edits.md
+      - Set up:
+          - guides/toolchains.md
+          - guides/services.md
+          - guides/hooks.md
+          - guides/models.md
+          - guides/extending.md
+          - guides/submitting.md
+      - Operate:
+          - guides/local-fleet.md
+          - guides/deployment.md
+          - guides/kubernetes.md
+          - guides/runbook.md
+          - guides/tracing.md
+          - guides/upgrading.md
+  - Reference:
+      - reference/commands.md
+      - reference/job-file.md
+      - reference/settings.md
+      - reference/metrics.md
+      - reference/checkouts.md
+      - Caches: reference/caches.md
+      - reference/python-api.md
+      - reference/glossary.md
+  - Design:
+      - design/architecture.md
+      - design/source.md
+      - design/guarantees.md
+      - design/security.md
+      - design/performance.md
+      - design/untested.md

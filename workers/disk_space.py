@@ -11,11 +11,11 @@ from typing import TypeVar
 from codeconvoy.schemas.errors import ConvoyError, DiskFull
 
 RESERVE_BYTES, RESERVE_FILES = 500 * 10**6, 10_000
-"""What is left to the broker and to running tasks when no new agent starts."""
+"""Space reserved for the broker and for running tasks. Below it, no new agent starts."""
 RESERVE_SHARE = 0.1
 """The most that a reserve takes of a small disk."""
 LAST_SHARE = 0.1
-"""With less than this part of the reserve, a running task may be unable to store its work."""
+"""The fraction of the reserve below which a running task may be unable to store its work."""
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 LOOK_SECONDS = 1.0
 

@@ -1,10 +1,9 @@
 """Removes secrets from texts before they are stored, logged or shown.
 
-Every sink of text goes through one `Redactor`: the lines of a process's log with their tracebacks, the
-stored copies of prompts and replies, what a task tells of itself on the logs, dead letters, the messages
-of the command line. Secrets that the process holds are struck out wherever they stand, in every
-spelling; those of others are known by their shape, and by what they are assigned to. What is sent to a
-model, and the contents of files, are the user's own and never changed.
+All output goes through one `Redactor`: log lines and tracebacks, stored prompts and replies, the texts that
+tasks write to the logs, dead letters, and the messages of the command line. Secrets that the process holds
+are removed in every spelling. Other secrets are recognised by their pattern, or by the name that they are
+assigned to. Prompts sent to a model and the contents of files are the user's own, and never changed.
 """
 
 import json
@@ -50,13 +49,12 @@ class _Rule:
     """How one kind of secret is found."""
 
     needles: tuple[str, ...]
-    """In lower case: it begins with one of them. They are looked for first, since most text holds none
-    and no pattern can be searched for as fast."""
+    """The lower-case prefixes of a match. They are searched first, which is faster than any pattern."""
     pattern: re.Pattern[str]
-    """With the groups `before`, which stays, and perhaps `value`."""
+    """Has the group `before`, which is kept, and may have the group `value`."""
     is_secret: Callable[[str], bool] = lambda value: True
     is_token: bool = False
-    """Its shape alone shows that a text is a secret."""
+    """The pattern alone shows that a match is a secret."""
 
 
 def _token(needles: str, pattern: str) -> _Rule:
@@ -83,7 +81,7 @@ class Redactor:
     _exact: tuple[str, ...] = field(init=False, compare=False)
     """All of their spellings."""
     _sure: tuple[str, ...] = field(init=False, compare=False)
-    """Those of secrets that can be nothing else."""
+    """The spellings of the secrets that can't be ordinary words."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "_exact", _ordered(self.known))
@@ -156,7 +154,7 @@ def _is_example(token: str) -> bool:
 
 
 def url_secrets(url: str) -> frozenset[str]:
-    """What of a URL is secret: its password, and user and password as HTTP sends them."""
+    """Return the secrets of a URL: its password, and its credentials as HTTP sends them."""
     try:
         parts = urlsplit(url)
         user, password = unquote(parts.username or ""), parts.password or ""
@@ -190,13 +188,13 @@ def spellings(secret: str) -> frozenset[str]:
 
 
 def _lowered(text: str) -> str:
-    """In lower case, with every character at its place (that of İ has two)."""
+    """Convert to lower case without moving any character: İ would become two."""
     lowered = text.lower()
     return lowered if len(lowered) == len(text) else "".join(c.lower() if c.isascii() else c for c in text)
 
 
 def _spots(needles: Sequence[str], lowered: str) -> list[int]:
-    """Where the needles stand, in order."""
+    """Return the positions of the needles, in order."""
     found = []
     for needle in needles:
         at = lowered.find(needle)
@@ -229,7 +227,7 @@ def is_random(value: str) -> bool:
 
 
 def _is_real(value: str) -> bool:
-    """Whether a password in a URL is none that stands for one."""
+    """Return whether a URL's password is no placeholder."""
     return not _PLACEHOLDER.match(value)
 
 
@@ -280,11 +278,11 @@ _RULES = (
         is_random,
     ),
 )
-"""In this order; what one has struck out the next ones don't see."""
+"""The rules, in the order of their use. Each sees the output of the previous one."""
 
 _SUSPECT = re.compile("|".join(re.escape(needle) for rule in _RULES for needle in rule.needles))
 _SHORT = 200
 """Characters up to which one search for all needles is faster than one for each."""
 
 PATTERN_REDACTOR = Redactor()
-"""That of who holds no secrets."""
+"""Redacts by pattern only."""

@@ -1,4 +1,4 @@
-"""An event loop whose clock stands still while its process does not run.
+"""An event loop whose clock pauses while its process is not running.
 
 The monotonic clock leaves out the sleep of a Linux machine, but not the time in which a process is stopped or
 its virtual machine is frozen. After that, all time limits of tasks, sandboxes and requests would end at once.
@@ -14,8 +14,8 @@ from typing_extensions import override
 TICK_SECONDS = 2.0
 """A loop that runs reads its clock at least so often."""
 MAX_STEP_SECONDS = 5.0
-"""What counts of the time between two readings. It is more than the pool engine's `stale_seconds`, so that
-the engine still notices that it was stopped."""
+"""The most time that counts between two readings. It exceeds the pool engine's `stale_seconds`, so that the
+engine still notices that it was stopped."""
 
 T = TypeVar("T")
 

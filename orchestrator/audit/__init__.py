@@ -1,1 +1,1 @@
-"""Compares everything with what the log of proposals says."""
+"""Checks a fleet's state against the log of proposals."""

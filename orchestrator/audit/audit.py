@@ -1,13 +1,13 @@
-"""Folds `proposals` anew, and compares all that follows from it with what is there.
+"""Folds `proposals` again, and compares the result with the fleet's actual state.
 
     events      every event of a file, with its content
-    answers     what each job was told
+    answers     the outcomes that were reported to each job
     projection  the fields in Redis, byte for byte
     contents    the bytes of every file
     undone      whether a change took back concurrent work without a notice
     commits     those on the workspace's branch
     gates       whether only checked snapshots were green and published
-    jobs        whether they have ended as they say, and no task has started before its needs
+    jobs        whether they have ended with the right status, and no task has started before its needs
     approvals   whether each change under `accept` is what its reviewers approved
 
 Nothing that another process has concluded is believed. In memory are one partition of the projection, the
@@ -62,7 +62,7 @@ CONTENTS_AT_ONCE = 200
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """What an audit reads."""
+    """The logs and stores that an audit reads."""
 
     bus: Bus
     codec: Codec
@@ -96,7 +96,7 @@ async def audit(
 
 @dataclass(slots=True)
 class _Expected:
-    """What follows from `proposals`."""
+    """The state that follows from `proposals`."""
 
     events: dict[str, bytes] = field(default_factory=dict)
     """Digests by id."""
@@ -221,7 +221,7 @@ class _Audit:
                 self.report.add(Check.DOUBLED, record.key, what)
 
     async def _answers(self, number: int, end: int) -> None:
-        """Compare what jobs were told with what `proposals` has answered."""
+        """Compare the outcomes that jobs have received with those that follow from `proposals`."""
         async for record in self.log.records(TopicPartition(self.topics.jobs, number), 0, end):
             fact = await self.log.value(record, JobFact)
             if fact is None or (answer := answer_in(fact)) is None:
@@ -250,7 +250,7 @@ class _Audit:
         return expected
 
     async def _contents(self, workspace: str, changes: Sequence[Change]) -> None:
-        """See that the content of every file can be read."""
+        """Check that the content of every file can be read."""
         paths = sorted({one.path for change in changes for one in change.files})
         self.report.files += len(paths)
         for some in batches(paths, CONTENTS_AT_ONCE):
@@ -262,7 +262,7 @@ class _Audit:
                     self.report.add(Check.LOST, where, f"the content of change {file.change} can't be read")
 
     async def _jobs(self, number: int) -> None:
-        """See that the jobs of a partition have ended as they say."""
+        """Check that the jobs of a partition have ended with the right status."""
         fields = await self._projection(JobProjector(self.sources.codec, self.topics), number)
 
         async def read(names: Sequence[str]) -> Sequence[bytes | None]:
@@ -302,12 +302,12 @@ class _Audit:
 
 
 def digest(value: object) -> bytes:
-    """What two equal records have in common."""
+    """Return a hash that is the same for equal records."""
     return sha256(msgspec.msgpack.encode(value)).digest()[:16]
 
 
 def answer_in(fact: JobFact) -> object | None:
-    """What `proposals` has answered, by a fact; None for the facts of others."""
+    """Return the outcome of a proposal that a fact reports, or None for other facts."""
     match fact.payload:
         case RoundAnswered(answer=answer) | CloseAnswered(answer=answer):
             return answer.kind, answer.change
@@ -338,7 +338,7 @@ def changes_in(report: Report, fields: Mapping[str, bytes], workspace: str) -> S
 
 
 def check_line(report: Report, workspace: str, changes: Sequence[Change]) -> None:
-    """See that each change goes on from what the one before left: none is overwritten unseen."""
+    """Check that each change is based on the previous one, so that none is overwritten unseen."""
     held: dict[str, Entry | None] = {}
     for change in changes:
         for path, before, after in change.files:
@@ -349,5 +349,5 @@ def check_line(report: Report, workspace: str, changes: Sequence[Change]) -> Non
 
 
 def is_whole(file: SeenFile) -> bool:
-    """Whether a file's content is there, and the one that it is named by."""
+    """Return whether a file's content is present and matches its id."""
     return file.content is not None and file.entry is not None and blob_id(file.content) == file.entry.blob

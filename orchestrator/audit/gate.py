@@ -1,4 +1,4 @@
-"""Checks the invariants of gates, record by record, while the audit folds `proposals` anew."""
+"""Checks the invariants of gates, record by record, while the audit folds `proposals` again."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -21,7 +21,7 @@ from codeconvoy.workers.detector.conflict_detector import Detector
 
 @dataclass(slots=True)
 class GateHistory:
-    """What the records of one workspace have shown so far. It does not rely on the fold's turns."""
+    """The history of one workspace's gate, as read from its records. It does not rely on the fold's turns."""
 
     passed: set[int] = field(default_factory=set)
     """The snapshots that have passed the check."""

@@ -14,7 +14,7 @@ class Landings:
 
     def __init__(self) -> None:
         self._landed: dict[str, tuple[int, int]] = {}
-        """By task: the position among the landings, and the workspace's last change at that time."""
+        """For each task: its position among the landings, and the workspace's last change at that time."""
         self._snapshots: dict[str, int] = {}
 
     def add_changes(self, changes: Iterable[Change]) -> None:

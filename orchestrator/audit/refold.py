@@ -1,4 +1,4 @@
-"""Folds a partition of a log anew, as the fold engines do: for audits and rebuilds."""
+"""Folds a partition of a log again, as the fold engines do: for audits and rebuilds."""
 
 import uuid
 from collections.abc import Callable, Sequence
@@ -37,7 +37,7 @@ class Refold(Generic[S]):
         store: StateStore,
         heard: Heard = ignore_outputs,
     ) -> None:
-        """`store` holds nothing of the partition yet, and nobody else writes it."""
+        """`store` must be empty for this partition, and have no other writer."""
         self.position = 0
         """The next offset to fold."""
         self._log, self._consumer, self._store, self._heard = log, consumer, store, heard
@@ -96,7 +96,7 @@ class Refold(Generic[S]):
         return (await self._store.load(self._at.partition, fields)).fields
 
     async def _check_passed(self, record: Record, undecodable: Undecodable) -> None:
-        """See that the fold engines pass over this record, too."""
+        """Check that the fold engines skip this record, too."""
         if not undecodable.is_garbage and not await self._log.is_skipped(record):
             remedy = "Upgrade codeconvoy, or skip it everywhere with `convoy dlq skip`"
             raise Unavailable(f"{record.topic}/{record.partition}/{record.offset}", str(undecodable), remedy)

@@ -1,4 +1,4 @@
-"""The outcome of an audit: what was read, and what is not as `proposals` says."""
+"""The outcome of an audit: counts of what was read, and the differences from `proposals`."""
 
 from collections import Counter
 from collections.abc import Collection
@@ -11,7 +11,7 @@ MAX_KEPT = 1_000
 
 
 class Check(StrEnum):
-    """What an audit compares."""
+    """A comparison that an audit makes."""
 
     LOST = "lost"
     """Every change has its events, its content and its commit; every round has its answer."""
@@ -43,24 +43,24 @@ class Difference:
 
 @dataclass(slots=True)
 class Report:
-    """What an audit has read and found so far."""
+    """The counts and findings of an audit so far."""
 
     workspaces: int = 0
     changes: int = 0
     files: int = 0
-    """That have changed."""
+    """Number of changed files."""
     events: Counter[str] = field(default_factory=Counter)
-    """By type, repeated ones left out."""
+    """Number of events of each type, without duplicates."""
     repeated: int = 0
     """Events that were written again; readers drop them."""
     answers: int = 0
     """Rounds and jobs that `proposals` has answered."""
     jobs: Counter[str] = field(default_factory=Counter)
-    """By status."""
+    """Number of jobs with each status."""
     tasks: int = 0
     commits: int = 0
     fields: int = 0
-    """Of the projection."""
+    """Number of the projection's fields."""
     dead_letters: int = 0
     found: Counter[Check] = field(default_factory=Counter)
     kept: list[Difference] = field(default_factory=list)

@@ -58,16 +58,16 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.sandbox.sandbox import bubblewrap
 
 HERE = Path(__file__).resolve().parent
-"""In a checkout of the project."""
+"""This directory. Its data files exist only in a clone of the project."""
 PREFIX = "convoy-demo"
-"""Topics of its own: on a Kafka that others use, too, the demo touches nobody's work."""
+"""The demo's own topic prefix, so that it disturbs no other fleet on a shared Kafka."""
 UP_SECONDS = 240.0
-"""What the processes may take to be up."""
+"""Timeout for the fleet's processes to start."""
 LINE_SECONDS = 5.0
-"""Between two lines of progress where there is no terminal."""
+"""Interval between progress lines if there is no terminal."""
 LEAST_FILES, LEAST_CONFLICTS, LEAST_REWORKS = 5, 10, 1
-"""That each role has changed; proposals that met others' changes; those of them that git could not merge.
-With fewer, the demo has shown nothing."""
+"""Minimum numbers for a successful demo: files changed by each role, proposals that met concurrent changes,
+and proposals that git could not merge."""
 NO_KAFKA = (
     "a real Kafka. The demo used a mock broker, which forgets everything when it stops. With a real one, "
     "you can kill any process of a fleet, and no work is lost. The first lines above have the reason"
@@ -160,7 +160,7 @@ def _sandbox_problem() -> Unavailable | None:
 
 
 def lacks(no_sandbox: Unavailable | None, tests: KeptTests, *, no_kafka: bool) -> Iterator[str]:
-    """What this machine lacks, and what the demo would have shown with it, a line each."""
+    """Yield a line for each thing that this machine lacks, with what the demo leaves out because of it."""
     if no_sandbox is not None:
         written = f"The agents wrote {tests.asked} test files, and none was run: {no_sandbox.reason}"
         yield f"a sandbox. {written}. {no_sandbox.remedy}"
@@ -176,7 +176,7 @@ def _show_lacks(console: Console, lines: Sequence[str]) -> None:
 
 
 def _tell(console: Console, child: Child) -> None:
-    """Say so when a process ended by itself."""
+    """Report a process that has exited unexpectedly."""
     if child.state in (State.WAITING, State.CRASH_LOOP):
         console.print(f"{child.service.name}: {child.state}, {plain(child.said)}", soft_wrap=True)
 
@@ -242,7 +242,7 @@ async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
 
 
 def _missing(job: JobState, audited: Report) -> Iterator[str]:
-    """What the demo should have shown and did not."""
+    """Yield the expected results that the demo did not produce."""
     if job.spec is None or job.published is None or job.status is not JobStatus.SUCCEEDED:
         yield f"the job ended as {job.status}: {job.reason}"
     if not audited.clean:

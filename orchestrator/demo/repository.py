@@ -17,14 +17,14 @@ from codeconvoy.workers.run_program import ProgramTimeout, run_program
 DOWNLOAD_SECONDS = 300.0
 MAX_MEMBERS = 2_000
 MAX_BYTES = 64 * 1024 * 1024
-"""Of all members, unpacked."""
+"""Limit on the unpacked size of a wheel."""
 _HASH = re.compile(r"--hash=sha256:([0-9a-f]{64})")
 _AUTHOR = pygit2.Signature("codeconvoy demo", "demo@codeconvoy.invalid", 1_577_836_800, 0)
 """The same name and time always: the commit has the same id on every machine."""
 
 
 def download(requirements: Path, directory: Path) -> Path:
-    """The wheel that a requirements file pins by hash; from the directory, if it is there already.
+    """Download the wheel that a requirements file pins by hash, unless the directory already has it.
 
     Raises:
         BadInput: the file does not pin exactly one hash.

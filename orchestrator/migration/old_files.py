@@ -38,7 +38,7 @@ class OldFile:
     def __init__(self, events: Iterable[OldEvent], dead: Collection[str]) -> None:
         """`dead` names the edits that the old fleet refused, also for exceeding the limits of its memory."""
         self.line: list[OldVersion] = []
-        """What readers saw, one author after the other, with the reviews and test runs in between."""
+        """The versions that readers saw, in order, with the reviews and test runs in between."""
         self.edits: dict[str, OldVersion] = {}
         """The valid edits by id, in the order of the log."""
         self._dead = dead

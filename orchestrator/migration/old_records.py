@@ -25,7 +25,7 @@ class OldHunk(msgspec.Struct):
 
 
 class OldPatch(msgspec.Struct):
-    """What an edit did to its first parent. Without a `result_sha256`, it deleted the file."""
+    """An edit's change to its first parent. Without a `result_sha256`, the edit deleted the file."""
 
     result_sha256: str | None
     hunks: tuple[OldHunk, ...] = ()

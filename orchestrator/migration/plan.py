@@ -21,7 +21,7 @@ from codeconvoy.workers.git.source import Source
 
 @dataclass(slots=True)
 class MigrationSummary:
-    """What a migration has carried over, and what not."""
+    """Counts of what a migration has carried over and left out."""
 
     prefix: str
     workspaces: int = 0

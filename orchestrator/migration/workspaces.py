@@ -50,7 +50,7 @@ class NewWorkspace:
         """`log` is the workspace's partition of `proposals`, to which the records are appended."""
         self.state = Workspace(name=name)
         self.changes = defaultdict[str, list[NewChange]](list)
-        """By job."""
+        """The changes of each job."""
         self.forked: dict[str, str] = {}
         """A file in an unresolved conflict, by task."""
         self.drafts: list[StoredResult] = []

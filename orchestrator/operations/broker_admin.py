@@ -45,7 +45,7 @@ class BrokerAdmin:
         """How many processes are in each of the groups.
 
         Raises:
-            Unavailable: the broker does not answer, or can't tell (the embedded one).
+            Unavailable: the broker does not answer, or does not support this (the embedded one).
         """
 
         def ask(client: AdminClient) -> Mapping[str, int]:
@@ -55,8 +55,8 @@ class BrokerAdmin:
         return self._ask(ask)
 
     def allowed_on_topics(self, topics: Sequence[str]) -> Mapping[str, frozenset[str]]:
-        """What this user may do with each topic that exists, by Kafka's names in capitals. Nothing, if the
-        topic is hidden from it.
+        """Return the operations, by Kafka's upper-case names, that this user may perform on each existing
+        topic. A hidden topic has none.
 
         Raises:
             Unavailable: the broker does not answer.

@@ -35,13 +35,13 @@ _CERTIFICATES = {"ssl.certificate.location", "ssl.certificate.pem", "ssl.keystor
 SHOWN = 4
 """Names in one finding; the others are counted."""
 Allowed = Mapping[tuple[Resource, str], frozenset[str]]
-"""What this user may do with each topic and group."""
+"""The operations that this user may perform on each topic and group."""
 
 
 async def look_at_broker(
     settings: Settings, connection: Connection, processes: Sequence[str]
 ) -> AsyncIterator[Finding]:
-    """What there is to say about the broker.
+    """Yield the findings about the broker.
 
     Args:
         settings: of the fleet.
@@ -125,7 +125,7 @@ def _allowed(admin: BrokerAdmin, needed: Mapping[str, Sequence[Right]]) -> Allow
 
 
 def missing_rights(rights: Sequence[Right], allowed: Allowed) -> Sequence[Right]:
-    """Those of the rights that this user does not have. A prefix stands for all that is known below it."""
+    """Return the rights that this user lacks. A prefix covers all known resources below it."""
 
     def has(right: Right) -> bool:
         return all(

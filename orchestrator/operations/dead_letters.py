@@ -30,11 +30,11 @@ class Letter:
     key: str
     value: bytes
     told: DeadLetter
-    """Where it came from, and why it was given up."""
+    """The record's origin, and the reason why it was given up."""
     context: Mapping[str, bytes] = field(default_factory=dict)
     """The trace that it belongs to, as headers."""
     retried_to: str = ""
-    """Where an operator has put it back."""
+    """The topic to which an operator has sent it again."""
 
 
 async def letters(fleet: Fleet) -> Mapping[str, Letter]:
@@ -49,7 +49,7 @@ async def letters(fleet: Fleet) -> Mapping[str, Letter]:
 def told_by(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
     """The letters among the records of the dead-letters topic, and which of them were put back.
 
-    A record there that nobody of ours wrote is passed over, and so is a letter that was written twice.
+    Foreign records and duplicate letters are skipped.
     """
     found: dict[str, Letter] = {}
     known: set[tuple[str, str, int, int]] = set()
@@ -124,7 +124,7 @@ async def skip(fleet: Fleet, topic: str, partition: int, offset: int) -> None:
 
 
 def kind_of(topics: Topics, topic: str) -> type[AnyRecord]:
-    """What the records of a topic are.
+    """Return the type of a topic's records.
 
     Raises:
         BadInput: it is none of the topics that processes read.

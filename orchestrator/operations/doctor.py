@@ -47,7 +47,7 @@ async def examine(
     *,
     calls_models: bool = False,
 ) -> list[Finding]:
-    """Look at everything; one trouble does not hide another. What is said of it holds no secrets.
+    """Run all checks, also after one has failed. The findings contain no secrets.
 
     Args:
         settings: of the fleet.
@@ -107,7 +107,7 @@ async def _roles(
 def ability(
     roles: Mapping[str, Role], settings: Settings, environment: Mapping[str, str]
 ) -> Mapping[str, BadInput | None]:
-    """For each role why it can't run here; None where it can."""
+    """Return for each role why it can't run here, or None if it can."""
     credentials = credentials_of(settings, roles, environment)
     redact = redactor_of(settings, roles, environment, settings.redis)
 

@@ -8,29 +8,29 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
 @dataclass(frozen=True, slots=True)
 class ModelState:
-    """What the fleet knows of one model of a provider."""
+    """The fleet-wide state of one provider's model."""
 
     provider: str
-    """With server and model, as in metrics."""
+    """The provider with its server and model, as in metrics."""
     breaker: str
     """closed, open or half_open."""
     open_seconds: float
-    """For how long it stays open."""
+    """Seconds for which the breaker stays open."""
     failures: int
-    """In a row."""
+    """Number of consecutive failures."""
     cause: str
-    """Of the last call, if it failed."""
+    """The cause of the last call's failure, if it failed."""
     requests_per_minute: float
-    """That are let through now; 0: no limit is set."""
+    """The current rate limit; 0 if none is set."""
     tokens_per_minute: float
     share: float
-    """Of the rates that were set, after what rate limits of the server have taken."""
+    """The fraction of the configured rates that is left after the server's rate limit errors."""
     line_seconds: float
-    """Until a call that is made now would be its turn."""
+    """Seconds that a new call would wait for the rate limiter."""
     requests_at_once: int
-    """That the fleet sends at most; 0: no limit is set, and none was learned."""
+    """The fleet's limit on concurrent requests; 0 if none is set or was learned."""
     refused: tuple[str, ...]
-    """What requests do without, since the server does not take it."""
+    """Request features that are left out because the server rejects them."""
 
 
 class Grade(StrEnum):
@@ -52,7 +52,7 @@ class Finding:
     says: str
     remedy: str = ""
     models: tuple[ModelState, ...] = ()
-    """Of a role's providers, in their order."""
+    """The states of a role's providers, in order."""
 
 
 def good(what: str, says: str) -> Finding:
@@ -61,7 +61,7 @@ def good(what: str, says: str) -> Finding:
 
 
 def bad(what: str, error: ConvoyError) -> Finding:
-    """What an error says."""
+    """Make a failed finding from an error."""
     match error:
         case BadInput(field=field, reason=reason, remedy=remedy):
             return Finding(what, Grade.BAD, f"{field}: {reason}", remedy)

@@ -27,18 +27,18 @@ from codeconvoy.workers.projection.workspace_fields import FORGOTTEN, forgotten_
 from codeconvoy.workers.store.partition_state import RedisStore, Write
 
 ATTEMPTS = 5
-"""To erase fields of a partition that its process takes back meanwhile."""
+"""Tries to erase a partition's fields, since its process may claim it again meanwhile."""
 STORES = (WORKSPACES, RESULTS, JOBS, DETECTOR, SUBMISSIONS, ORCHESTRATOR)
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What the logs hold of a workspace, and besides it."""
+    """The data about a workspace that exists in the logs and elsewhere."""
 
     workspace: str
     jobs: frozenset[str]
     running: tuple[str, ...]
-    """Those of its jobs that have not ended, sorted."""
+    """The workspace's unfinished jobs, sorted."""
     proposals: int
     """Records of it on the log of proposals."""
     others: tuple[str, ...]
@@ -85,7 +85,7 @@ async def _is_forgotten(fleet: Fleet, workspace: str) -> bool:
 
 
 def check_still(known: Known) -> None:
-    """See that nobody works in the workspace.
+    """Check that no work is going on in the workspace.
 
     Raises:
         BadInput: a job of it runs.
@@ -98,7 +98,7 @@ def check_still(known: Known) -> None:
 async def erase_states(fleet: Fleet, known: Known) -> int:
     """Erase what the folds keep of the workspace and its jobs; answers the number of fields.
 
-    Processes that hold some of it in memory find that their partition was taken, and start anew.
+    Processes that hold some of it in memory notice that they have lost their partition, and reload it.
 
     Raises:
         PartitionLost: a process takes a partition back again and again.
@@ -149,7 +149,7 @@ def belongs(field: str, workspace: str, ids: frozenset[str]) -> bool:
 
 
 def check_alone(known: Known, *, is_local: bool = False) -> None:
-    """See that the log can be deleted as a whole.
+    """Check that the log can be deleted as a whole.
 
     Raises:
         BadInput: other workspaces are on it.
@@ -180,8 +180,8 @@ def erase_log(fleet: Fleet, admin: BrokerAdmin) -> tuple[Sequence[str], Sequence
 
 
 def own_topics(topics: Topics, existing: Sequence[str]) -> Sequence[str]:
-    """Those of the existing topics that are this fleet's, with the queues of former roles. Others may begin
-    like them: `convoy.staging` is a prefix, too."""
+    """Return the existing topics of this fleet, including the queues of former roles. Another fleet's topics
+    may begin alike: `convoy.staging` is a valid prefix."""
     known = {item.name for item in topics.settings(())}
     return [name for name in existing if name in known or _is_of_role(name, f"{topics.prefix}.tasks.")]
 

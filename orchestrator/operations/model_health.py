@@ -41,12 +41,12 @@ from codeconvoy.workers.roles.start_check import check_models
 async def look_at_models(
     roles: Sequence[Role], credentials: Credentials, connection: Connection | None
 ) -> AsyncIterator[Finding]:
-    """What is to be said of the models of these roles, which can all run here.
+    """Yield the findings about the models of roles that can run here.
 
     Args:
         roles: those that ask no model are passed over.
         credentials: keys by name.
-        connection: where Redis is; None: nobody knows.
+        connection: the way to Redis; None if it is unknown.
     """
     asking = [role for role in roles if _models(role)]
     if not asking:
@@ -84,7 +84,7 @@ def look_at_servers(roles: Sequence[Role]) -> Iterator[Finding]:
 
 
 async def _known(roles: Sequence[Role], credentials: Credentials) -> AsyncIterator[Finding]:
-    """What the servers say of keys and models, the same only once."""
+    """Ask the servers whether they accept each key and model. Equal findings are yielded once."""
     said: dict[str, Finding] = {}
     servers: list[str] = []
     for checks in (await check_models(roles, credentials)).values():

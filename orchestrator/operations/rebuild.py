@@ -24,7 +24,7 @@ from codeconvoy.workers.projection.workspace_fields import FORGOTTEN
 from codeconvoy.workers.store.partition_state import LIVE, OFFSET
 
 ATTEMPTS = 200
-"""To switch: the live state moves on between a look at it and the switch."""
+"""Tries to switch to the rebuilt state, since the live state may advance before each switch."""
 MAX_LISTED = 20
 """Differences that are named; all are counted."""
 
@@ -33,17 +33,17 @@ S = TypeVar("S")
 
 @dataclass(frozen=True, slots=True)
 class Rebuilt:
-    """What became of one partition of one projection."""
+    """The outcome of rebuilding one partition of one projection."""
 
     projection: str
     partition: int
     offset: int
-    """Of the state that is live now."""
+    """The offset of the state that is live now."""
     compared: bool
     """False if there was no live state to compare with."""
     differences: int = 0
     fields: tuple[str, ...] = ()
-    """Those that differed, the first `MAX_LISTED`."""
+    """The first `MAX_LISTED` fields that differed."""
 
 
 async def rebuild(fleet: Fleet, progress: Progress) -> Sequence[Rebuilt]:

@@ -25,7 +25,7 @@ EVICTING = "allkeys"
 
 
 async def look_at_redis(url: str, prefix: str) -> Finding:
-    """What there is to say about the Redis at this URL."""
+    """Check the Redis at this URL."""
     try:
         redis = open_redis(url)
     except BadInput as error:

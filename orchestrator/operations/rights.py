@@ -11,11 +11,11 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
 
 OPERATOR = "operator"
-"""Whoever runs the commands of `convoy`."""
+"""The principal of the person who runs `convoy` commands."""
 
 
 class Resource(StrEnum):
-    """What a right is about, as kafka-acls.sh names it."""
+    """A kind of Kafka resource, as kafka-acls.sh names it."""
 
     TOPIC = "topic"
     GROUP = "group"
@@ -29,7 +29,7 @@ class Pattern(StrEnum):
 
 
 class Operation(StrEnum):
-    """What may be done. READ, WRITE and DELETE include DESCRIBE."""
+    """An operation of a Kafka ACL. READ, WRITE and DELETE include DESCRIBE."""
 
     READ = "Read"
     WRITE = "Write"
@@ -75,7 +75,7 @@ def rights_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str,
 def grants(
     topics: Topics, roles: Mapping[str, Role], processes: Sequence[str], principal: str
 ) -> Sequence[Grant]:
-    """What to grant to these processes, or to all of them if none is named.
+    """Return the grants that these processes need, or that all processes need if none is named.
 
     Args:
         topics: of the fleet.
@@ -99,7 +99,7 @@ def grants(
 
 
 def check_processes(processes: Iterable[str], known: Collection[str]) -> None:
-    """See that all of these processes are known.
+    """Check that all of these processes are known.
 
     Raises:
         BadInput: one is not.

@@ -55,7 +55,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return (self.agent,) if isinstance(self.agent, str) else tuple(self.agent)
 
     def overridden(self, **options: object) -> "JobDefaults":
-        """Return the defaults with the options of a command line. None stands for an absent option."""
+        """Return the defaults with the options of a command line. An absent option is None."""
         given = {name: value for name, value in options.items() if value is not None}
         if given.get("check", self.check) != self.check:  # another check does not write this one's report
             given.setdefault("check_report", "")

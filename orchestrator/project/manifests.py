@@ -1,4 +1,4 @@
-"""What the detection of a project's kind reads, and what it returns."""
+"""The input and the result of detecting a project's kind."""
 
 import json
 import tomllib

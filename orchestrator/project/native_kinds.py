@@ -13,7 +13,7 @@ _TEST_OPTION = re.compile(
     r'(?im)^\s*option\s*\(\s*((?:\w+_)?(?:BUILD|ENABLE|WITH)_(?:UNIT_?)?TEST(?:S|ING)?|[a-z\d]+_TESTS?)\s+"[^"]*"\s*(?:OFF\s*)?\)'
 )
 _MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
-"""In the order in which make looks for them."""
+"""The names that make looks for, in its order."""
 _RULE = re.compile(r"(?m)^([^\s#:=][^#:=\n]*)::?(?![:=])(?![^\n;#]*=)")
 
 

@@ -62,7 +62,7 @@ class _Container:
     """A server that a file names."""
 
     image: str
-    """Without registry and tag."""
+    """The image's name, without registry and tag."""
     host: str
     """The name by which other containers reach it."""
     settings: Mapping[str, Any]

@@ -32,7 +32,7 @@ class BlobReader:
         self.paths = set(touched)
         """The files whose blobs may differ from the snapshot."""
         self.out_of_lfs = set[str]()
-        """Files that must now be stored with their content, although nobody may have written them."""
+        """Files that must now be stored with their content, even if they are unchanged."""
         if self._conversions is not tree.conversions:
             were_large = {
                 path for path, how in tree.conversions.find(tree.files).items() if how.driver == LFS

@@ -1,7 +1,7 @@
 """Describes the caches of build tools: which files they are, and after which edits they can be trusted.
 
-A cache holds intermediate files only. Programs, test results and configuration are made anew, so nothing
-that a deleted source has left can be run.
+A cache holds intermediate files only. Programs, test results and configuration are rebuilt, so nothing that a
+deleted source has left can be run.
 """
 
 import posixpath
@@ -26,7 +26,7 @@ class SourceChanges:
     has_symlink: bool
     """One of them is a symlink, whose time tools take from its target."""
     is_prepared_alike: bool
-    """Both have the same result of `prepare`, or none."""
+    """Both sources have the same result of `prepare`, or none."""
     has_generated_files: bool
     """Either result of `prepare` has more in the checkout than a lock file."""
 

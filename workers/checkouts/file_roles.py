@@ -1,4 +1,4 @@
-"""Tells from a path which part a file has in installing and building a project."""
+"""Classifies a path by its part in installing and building a project."""
 
 import posixpath
 import re

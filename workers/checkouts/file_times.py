@@ -9,7 +9,8 @@ from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.directory import Directory
 
 _LONG_AGO_NS = 1_600_000_000 * 10**9
-"""In September 2020. It is the same in all checkouts, because some tools compare times for equality."""
+"""A time in September 2020. It is the same in all checkouts, because some tools compare times for
+equality."""
 
 
 def write_files(

@@ -23,7 +23,7 @@ _MAX_NAME_BYTES = 4096
 _COMPRESSED = b"DIRC\0\0\0\4"
 """Begins an index in which each name is stored as a difference from the one before."""
 _EXTENDED = 0x40
-"""Of an entry's flags in the index: there are two more bytes of them."""
+"""The flag of an index entry that has two more bytes of flags."""
 
 
 class GitIndex:
@@ -73,14 +73,14 @@ def _index_file(count: int, rows: Sequence[bytes | memoryview]) -> bytes:
 
 
 class IndexChanges:
-    """What a program has made of the index of its checkout: it decides about files that git ignores."""
+    """A program's changes to the index of its checkout. They decide about files that git ignores."""
 
     def __init__(self, files: FileTable, index: bytes) -> None:
         """Begin with the index that was written, and its entries."""
         self.added = frozenset[str]()
-        """As by `git add --force`."""
+        """Paths that were added, as by `git add --force`."""
         self.removed = frozenset[str]()
-        """As by `git rm --cached`."""
+        """Paths that were removed, as by `git rm --cached`."""
         self.rewritten(files, index)
 
     def rewritten(self, files: FileTable, index: bytes) -> None:

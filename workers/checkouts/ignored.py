@@ -49,7 +49,7 @@ def generated_rules(tracked: FileTable) -> str:
     """Rules for what tools and agents leave behind: not every repository ignores it.
 
     Args:
-        tracked: files of the repository. New files beside them are ignored only if its own rules say so.
+        tracked: files of the repository. New files beside them are ignored only by its own rules.
     """
     paths = tracked.select(_looks_generated)
     kept = {path[: found.end()] for path in paths for found in _OF_PEOPLE.finditer(path)}

@@ -20,14 +20,14 @@ MAX_LFS_BYTES = 1024**3
 """LFS content of one workspace. Each checkout holds a copy in memory; further files stay pointers."""
 MAX_POINTER_BYTES = 1024
 _RETRY_SECONDS = 60.0
-"""After a failed download. Snapshots are read far more often."""
+"""Pause after a failed download. Snapshots are read far more often."""
 _POINTER = re.compile(
     rb"version https://git-lfs\.github\.com/spec/v1\noid sha256:([0-9a-f]{64})\nsize ([1-9]\d*)\n"
 )
 
 
 class Pointer(NamedTuple):
-    """What git stores in place of an LFS file."""
+    """The pointer that git stores in place of an LFS file."""
 
     size: int
     oid: str

@@ -1,7 +1,7 @@
 """Lists what is in a checkout, as `git add --all` would find it.
 
 One thing differs: a folder with a `.git` of its own, as scaffolding tools make them, is an ordinary folder.
-git would add only a link to a commit that nobody else has.
+git would add only a link to a commit that exists nowhere else.
 """
 
 import contextlib
@@ -20,7 +20,7 @@ from codeconvoy.workers.checkouts.overlay import Overlay
 from codeconvoy.workers.sandbox.directory import Directory, read_at
 
 MAX_FILES = 500_000
-"""In one checkout, ignored files included where they have to be looked at."""
+"""Limit on the files in one checkout, including ignored files that must be examined."""
 _GIT, _RULES = ".git", ".gitignore"
 
 
@@ -29,11 +29,11 @@ class Listing:
     """The files and symlinks of a checkout."""
 
     files: dict[str, os.stat_result] = field(default_factory=dict)
-    """In an overlay, without the shared files: they are as the snapshot has them."""
+    """The status of each file. In an overlay, shared files are left out: they equal the snapshot's."""
     gone: set[str] = field(default_factory=set)
     """Files of the snapshot that are neither listed nor shared."""
     left_out: dict[str, str] = field(default_factory=dict)
-    """What can't be a file of the repository, with the reason."""
+    """Paths that the repository can't hold, each with the reason."""
     work_trees: list[str] = field(default_factory=list)
     """Folders that `git worktree add` has made, each with a final slash. They are copies of the project."""
 
@@ -78,7 +78,7 @@ def list_files(
 
 
 class _Walk:
-    """What was found until now."""
+    """The state of a walk through a checkout."""
 
     def __init__(
         self, directory: Directory, tracked: FileTable, rules: IgnoreRules, overlay: Overlay | None
@@ -90,7 +90,7 @@ class _Walk:
         """Paths for which the layer does not hold what is tracked."""
         self.found = Listing()
         self.shared = set[str]()
-        """Files and folders that were skipped, because nobody has touched them."""
+        """Files and folders that were skipped because they are untouched."""
         self._seen = 0
 
     def want(self, paths: Collection[str]) -> None:

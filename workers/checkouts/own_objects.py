@@ -35,7 +35,7 @@ class CheckoutCommit(NamedTuple):
     tree: str
     parents: list[str]
     is_own: bool
-    """It holds the program's work: it is neither a snapshot nor part of the project's history."""
+    """The commit holds the program's work: it is neither a snapshot nor part of the project's history."""
 
 
 class OwnObjects:

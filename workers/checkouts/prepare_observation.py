@@ -14,7 +14,7 @@ _HEAD = ".git/HEAD"
 
 @dataclass(frozen=True, slots=True)
 class Accesses:
-    """What a command has done in its checkout."""
+    """The file accesses of a command in its checkout."""
 
     read: frozenset[str]
     """The tracked files that it has read or changed."""

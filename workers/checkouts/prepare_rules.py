@@ -54,12 +54,12 @@ _BUILD_LOGIC = re.compile(r"(?:^|/)(?:buildSrc|build-logic)/")
 
 @dataclass(frozen=True, slots=True)
 class PrepareOutput:
-    """What a command has left in its sandbox."""
+    """The files that a command has left in its sandbox."""
 
     home: Collection[str]
     """The names in its home."""
     has_copy: bool
-    """It has installed a copy of the project's Python code, where an editable install has a link."""
+    """The command has installed a copy of the project's Python code, instead of an editable link."""
 
 
 def only_downloads(command: str) -> bool:

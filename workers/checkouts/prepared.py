@@ -40,7 +40,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True):
     prepared: str
     """The name of the result of `prepare` that it was built with."""
     has_generated_files: bool
-    """As in the manifest of that result."""
+    """Copied from the manifest of the `prepared` result."""
     is_partial: bool
     """The command was stopped at its time limit."""
     begun_ns: int
@@ -52,7 +52,7 @@ class Manifest(msgspec.Struct, frozen=True):
     """Describes a stored result, or a build cache."""
 
     inputs: Inputs | None
-    """None for a build cache."""
+    """The inputs of the result; None for a build cache."""
     changed: tuple[str, ...]
     """Files of the snapshot that the command has changed or deleted."""
     size: int

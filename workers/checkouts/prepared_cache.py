@@ -17,9 +17,9 @@ from codeconvoy.workers.checkouts.prepared import Manifest, Prepared
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_tree
 
 KEPT = 32
-"""Results on disk, besides those in use."""
+"""Number of results kept on disk, in addition to those in use."""
 RESULT_NAME = re.compile(r"\w+\.[0-9a-f]{16}")
-"""Of the folder of a result, also while it is removed."""
+"""Matches the name of a result's folder, also while it is being removed."""
 _MANIFEST = "result.json"
 _REMOVED = "removed"
 
@@ -55,14 +55,14 @@ class PreparedCache:
             scratch.remove()
 
     def remove_unused(self, since: float) -> None:
-        """Remove the results that nobody holds, or has used since this time, in seconds since the epoch."""
+        """Remove the unlocked results that were last used before this time, in seconds since the epoch."""
         for directory in self._newest_first("*"):
             with contextlib.suppress(FileNotFoundError):
                 if RESULT_NAME.fullmatch(directory.name) and directory.stat().st_mtime < since:
                     self._remove_unless_held(directory)
 
     def _make_room(self, needed: int) -> None:
-        """Remove the least recently used results that nobody holds, and all that are incomplete."""
+        """Remove all incomplete results, and the least recently used ones that are not locked."""
         for count, directory in enumerate(self._newest_first("*"), start=1):
             manifest = None if directory.name.startswith(_REMOVED) else _read_manifest(directory)
             needed += manifest.size if manifest else 0
@@ -106,8 +106,8 @@ def _locked(directory: Path, how: int = fcntl.LOCK_SH) -> Iterator[None]:
     """Hold a directory: it is only removed under an exclusive lock.
 
     Raises:
-        FileNotFoundError: it is not there, or was removed before it was locked.
-        BlockingIOError: somebody else holds it.
+        FileNotFoundError: it does not exist, or was removed before it was locked.
+        BlockingIOError: it is already locked.
     """
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:

@@ -22,7 +22,7 @@ class _How(IntEnum):
     TAKE = 0
     """Move the old file away."""
     CREATE = 1
-    """Move the new file there, unless something is there."""
+    """Move the new file into place, unless the path exists."""
     EXCHANGE = 2
 
 
@@ -44,20 +44,20 @@ def replace_files(
 ) -> Mapping[str, os.stat_result] | None:
     """Replace, create or delete files.
 
-    New contents are written to the staging directory first. Then each is exchanged with what is there. If
-    that is not what was expected, everything is exchanged back.
+    New contents are written to the staging directory first. Then each is exchanged with the existing file. If
+    that is not the expected one, all exchanges are undone.
 
     Args:
         directory: what the program works in.
         staging: an empty directory of the same file system, which no program reaches. Old files stay there.
         new: what each path shall hold; None: no file.
-        there: what is there now; a path without an entry holds nothing.
+        there: the expected current files; a path without an entry must not exist.
         contents: of the new files.
         now_ns: the time, in nanoseconds.
         clear: remove whatever else is in the way of a new file.
 
     Returns:
-        What the file system tells of the new files. None: something else was there, and nothing was changed.
+        The status of the new files. None if a path held something unexpected: then nothing was changed.
 
     Raises:
         OSError: the disk is full, for example. Then nothing was changed either.
@@ -106,7 +106,7 @@ def _clear(directory: Directory, staging: Directory, step: _Step) -> bool:
 
 
 def _move(directory: Directory, staging: Directory, step: _Step) -> bool:
-    """Do a step. False if what it needs is not there, or something is that must not be."""
+    """Perform a step. Return False if a path that it needs is missing, or one is in its way."""
     parent, _, name = step.path.rpartition("/")
     try:
         with directory.folder(parent, create=step.how is _How.CREATE) as folder, staging.folder("") as other:

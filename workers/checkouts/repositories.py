@@ -30,7 +30,7 @@ from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_ove
 MAX_TREE_BYTES = 2 * 1024**3
 MAX_TREE_FILES = 200_000
 _LAYERS = weakref.WeakValueDictionary[tuple[Path, str], Layers]()
-"""By cache and base commit, for all roles and workspaces of this process."""
+"""The layers of each cache and base commit, shared by all roles and workspaces of this process."""
 
 logger = logging.getLogger(__name__)
 
@@ -53,7 +53,7 @@ class Submodules:
 
     found: dict[str, Submodule] = field(default_factory=dict)
     missing: dict[str, str] = field(default_factory=dict)
-    """Those that stay empty, with the reason and the remedy."""
+    """The submodules that stay empty, each with the reason and the remedy."""
 
 
 class WorkspaceRepositories:

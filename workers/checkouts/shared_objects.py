@@ -19,7 +19,7 @@ from codeconvoy.workers.git.trees import GIT_MODES, files_of
 from codeconvoy.workers.sandbox.content_file import ContentFile
 
 _BASES = weakref.WeakValueDictionary[str, BaseFiles]()
-"""By commit, for all roles and workspaces of this process."""
+"""The files of each base commit, shared by all roles and workspaces of this process."""
 
 
 class SharedObjects:
@@ -142,7 +142,7 @@ class SharedObjects:
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What the `.git` of a checkout, or of one of its submodules, starts from."""
+    """The history that the `.git` of a checkout, or of one of its submodules, starts with."""
 
     store: SharedObjects
     heads: tuple[str, ...]

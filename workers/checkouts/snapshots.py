@@ -1,6 +1,6 @@
 """Reads all files of a snapshot: the tree of the workspace's base commit, with all changes on top.
 
-Only objects of the repository are read, so no hook, filter or setting of it has a say.
+Only objects of the repository are read, so no hook, filter or setting of it has any effect.
 """
 
 import asyncio
@@ -182,7 +182,7 @@ class SnapshotTree:
 
 @dataclass(slots=True)
 class _Known:
-    """What was read of a workspace."""
+    """The cached contents of a workspace."""
 
     commit: str
     repositories: WorkspaceRepositories
@@ -199,7 +199,8 @@ class Snapshots:
         self._files = files
         self._known = LRUCache[str, _Known](_KEPT)
         self._in_use = weakref.WeakValueDictionary[tuple[str, str], WorkspaceRepositories]()
-        """By workspace and base commit. A running sandbox can't be shown another directory."""
+        """The open repositories by workspace and base commit. A running sandbox can't switch to another
+        directory."""
         self._opening = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     async def read(self, workspace: str, number: int) -> SnapshotTree:
@@ -251,7 +252,7 @@ class Snapshots:
         return await asyncio.to_thread(_tree, known, number, files, heads)
 
     async def _of(self, workspace: str) -> _Known:
-        """What is known of a workspace: at first its base commit."""
+        """Return the cache entry of a workspace. A new entry holds only the base commit."""
         view = await self._files.workspaces.view(workspace)
         if view is None:
             raise AgentError(f"workspace {workspace!r} is not open", retryable=True)

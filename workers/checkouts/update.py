@@ -28,20 +28,20 @@ class FileChange:
 
     path: str
     before: Entry | None
-    """In the snapshot; None: no such file."""
+    """The file's entry in the snapshot; None if it has none."""
     after: Entry | None
     content: bytes | None
-    """None: deleted."""
+    """The new content; None if the file is deleted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """What has to be written for a newer snapshot."""
+    """The writes that bring a checkout to a newer snapshot."""
 
     tree: SnapshotTree
     """The newer snapshot."""
     files: dict[str, Entry | None] = field(default_factory=dict)
-    """What each path shall hold; None: no file. The contents are with the tree's."""
+    """The new entry of each path, or None to remove it. The contents are stored with the tree's."""
     merged: list[str] = field(default_factory=list)
     """Files with edits of both sides."""
     conflicts: dict[str, str] = field(default_factory=dict)
@@ -107,7 +107,7 @@ def plan_move(
 
 
 def _unite(merged: MergedTree, new: SnapshotTree) -> MergedTree:
-    """Merge files by `merge=union`, if the snapshot's `.gitattributes` say so."""
+    """Merge the files that have `merge=union` in the snapshot's `.gitattributes`."""
     names = names_above(clash.path for clash in merged.clashes)
     with Attributes(
         {name: new.contents.read(new.files[name].blob) for name in names if name in new.files}

@@ -1,4 +1,4 @@
-"""What follows from a record of `proposals` for its job: the answer, or a merge task."""
+"""Derives from a record of `proposals` the fact for its job: an outcome, or a merge task."""
 
 import msgspec
 
@@ -29,7 +29,7 @@ TOO_LARGE = "its result is too large for the job's log. Name fewer files or task
 
 
 def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | None:
-    """What the job of a record is told; None if there is nothing to tell, or no job.
+    """Return the fact to report to a record's job; None if there is no such fact, or no job.
 
     A repeated record is answered again, under the same id.
     """

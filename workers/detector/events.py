@@ -32,7 +32,7 @@ _Make = Callable[..., Event]
 
 
 def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offset: int) -> Iterator[Event]:
-    """What a record has brought about, file by file. Nothing follows from a repeated one.
+    """Yield the events of a record, file by file. A duplicate record has none.
 
     Args:
         record: the record, at this offset of `proposals`.
@@ -93,7 +93,6 @@ def _landed(record: ProposalRecord, verdict: Verdict, answer: Answer, make: _Mak
 
 
 def _type_of(changed: Changed, proposed: Proposed) -> EventType:
-    """What a change has done to a file."""
     match proposed.result:
         case _ if proposed.commit:
             return EventType.FILE_IMPORTED

@@ -26,13 +26,13 @@ class UserJson(msgspec.Struct):
 
 
 class PostJson(msgspec.Struct, kw_only=True):
-    """What issues, pull requests, reviews and comments have in a reply."""
+    """The fields that issues, pull requests, reviews and comments share in API responses."""
 
     id: int
     html_url: str = ""
     body: str | None = None
     user: UserJson | None = None
-    """None: the account was deleted."""
+    """The author; None if the account was deleted."""
 
     @property
     def author(self) -> str:

@@ -75,7 +75,7 @@ class WorkspaceReport:
 
     def _goals(self) -> list[_Goal]:
         goals: dict[str, _Goal] = {}
-        """By the id of the first task."""
+        """The goals, by the id of their first task."""
         origins: dict[str, str] = {}
         by_subject: dict[tuple[str, str, str], str] = {}
         for job in self.jobs:

@@ -36,7 +36,8 @@ def new_body(sections: Mapping[str, str]) -> str:
 
 
 def updated_body(body: str, sections: Mapping[str, str]) -> tuple[str, list[str]]:
-    """Replace the sections that nobody has edited. Return the text, and the outdated sections that stay."""
+    """Replace the sections that no person has edited. Return the text, and the outdated sections that
+    stay."""
     kept = []
     for name, text in sections.items():
         pattern = rf"<!-- convoy:begin {name} (\w+) -->(.*?)<!-- convoy:end {name} -->"

@@ -1,4 +1,4 @@
-"""What codeconvoy needs of a forge. There is no way to merge."""
+"""The interface of a forge. It deliberately has no way to merge."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -38,7 +38,7 @@ class PullRequest:
     commit: str
     """The tip of its branch."""
     node_id: str = ""
-    """Its id in GitHub's GraphQL API."""
+    """The id in GitHub's GraphQL API."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +55,10 @@ class ForgeIssue:
 
 
 class CommentKind(StrEnum):
-    """Where on a pull request a comment is."""
+    """The place of a comment on a pull request."""
 
     LINE = "line"
-    """On a line or a file of the diff."""
+    """A comment on a line or a file of the diff."""
     REVIEW = "review"
     """The summary of a review that does not approve."""
     CONVERSATION = "conversation"
@@ -88,9 +88,9 @@ class ForgeComment:
     hunk: str = ""
     """The part of the diff that ends with that line."""
     thread: int = 0
-    """Where a reply goes: on GitHub the id of the thread's first comment, on Gitea its signed line."""
+    """The target of a reply: on GitHub the id of the thread's first comment, on Gitea its signed line."""
     is_settled: bool = False
-    """Its thread is resolved, or its review is dismissed or approves."""
+    """The comment's thread is resolved, or its review is dismissed or approves."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ _ENDING = b"\x1a"
 
 
 class Attributes:
-    """What the `.gitattributes` files say of each path. Use as a context manager."""
+    """Looks up the attributes that `.gitattributes` files give to each path. Use as a context manager."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         """Takes the contents of these files, by path."""
@@ -91,7 +91,7 @@ class Attributes:
 
 
 def names_above(paths: Iterable[str]) -> tuple[str, ...]:
-    """The `.gitattributes` files that can have a say in these paths, present or not."""
+    """Return the `.gitattributes` files that would apply to these paths, whether or not they exist."""
     folders = {folder for path in paths for folder in PurePosixPath(path).parents}
     return tuple(str(folder / FILE_NAME) for folder in sorted(folders))
 

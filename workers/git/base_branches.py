@@ -14,7 +14,7 @@ _USUAL_DEFAULTS = ("main", "master", "trunk", "develop")
 
 @dataclass(frozen=True, slots=True)
 class BaseBranches:
-    """The branches that a checkout shows besides its own. All names are full names of refs."""
+    """The branches that a checkout shows in addition to its own. All names are full names of refs."""
 
     tips: Mapping[str, str] = field(default_factory=dict)
     remote_heads: Mapping[str, str] = field(default_factory=dict)

@@ -19,7 +19,7 @@ _LS_REMOTE_SECONDS = 60.0
 _MAX_OUTPUT = 16 * 1024 * 1024
 _MAX_ERROR_CHARS = 9_000
 _NO_REPOSITORY = Path(os.devnull)
-"""As a git directory, it keeps git from reading the settings of a repository around the working directory."""
+"""A git directory that keeps git from reading the settings of a repository around the working directory."""
 _CONNECTING = ("ls-remote", "fetch", "push")
 _OFF = {
     "core.hooksPath": os.devnull,
@@ -58,7 +58,7 @@ _FULL = re.compile(r"(?m)^(?!remote:).*(No space left on device|Disk quota excee
 
 
 class GitFailed(Exception):
-    """The command ended with a status other than 0. `reason` is the end of what it said."""
+    """git has exited with a nonzero status. `reason` is the end of its standard error."""
 
     def __init__(self, reason: str, output: str = "") -> None:
         super().__init__(reason)
@@ -94,7 +94,7 @@ def git(
         arguments: the subcommand and what follows; the caller puts `--` before what a user gave.
         deadline: seconds until the command and all of its children are killed.
         given: what it reads from its standard input.
-        further: variables of its environment, besides this process's own.
+        further: extra environment variables.
         config: settings for this command, as for `git -c`.
         with_errors: append its standard error, which has the lines that a remote has sent.
 

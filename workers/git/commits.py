@@ -29,9 +29,9 @@ from codeconvoy.workers.git.trees import GIT_MODES, entry_at
 from codeconvoy.workers.projection.protocol import Change
 
 _REF = "refs/heads/result"
-"""Of our own repository: fast-import wants one to write to."""
+"""A ref in our own repository, since fast-import needs one to write to."""
 _KEEP_MEMORY = {"MALLOC_TRIM_THRESHOLD_": str(1 << 28), "MALLOC_MMAP_THRESHOLD_": str(1 << 28)}
-"""It gives memory back after every object, and spends four fifths of its time on that."""
+"""Keeps fast-import from returning memory after every object, which takes four fifths of its time."""
 _MAX_SECONDS = (1 << 33) - 1
 _MAX_NAME = 100
 _NOT_A_NAME = re.compile(r"[^A-Za-z0-9._-]+")
@@ -43,7 +43,7 @@ class Landed:
 
     change: Change
     contents: Mapping[str, bytes]
-    """By path, as far as the log holds them; the others are in the repository."""
+    """The contents that the log holds, by path. The others are in the repository."""
     merged: str = ""
     """The commit of people that it takes in: the second parent."""
     unlisted: Differences = field(default_factory=dict)
@@ -52,7 +52,7 @@ class Landed:
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What the repository asks of the files that are written to it."""
+    """The repository's rules for the files that are written to it."""
 
     attributes: Attributes
     committed: Container[str]
@@ -125,7 +125,8 @@ class _Writer:
     parent: str
     rules: Rules
     written: dict[str, tuple[str, bytes | None]] = field(default_factory=dict)
-    """What earlier commits of this stream hold: blob ids, and contents that are not in the repository yet."""
+    """The files of this stream's earlier commits: blob ids, and contents that are not in the repository
+    yet."""
 
     def commit(self, number: int, landed: Landed) -> Iterator[bytes]:
         """One commit of the stream."""

@@ -58,7 +58,7 @@ async def open_with(
 
 
 def changed_since(known: Mapping[str, SeenFile], changes: Sequence[Change]) -> dict[str, SeenFile]:
-    """What the files hold after these changes, each with the record that has its content."""
+    """Return the files after these changes, each with the record that holds its content."""
     files: dict[str, SeenFile] = {}
     for change in changes:
         for path, before, after in change.files:

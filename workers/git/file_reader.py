@@ -20,7 +20,7 @@ class FileReader:
     """The hosts from which submodules may be fetched."""
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
-        """These files as one change left them, which holds the change `after`.
+        """Read these files from one snapshot that includes the change `after`.
 
         Raises:
             AgentError: the workspace is not open.

@@ -27,7 +27,7 @@ MAX_BYTES = 10 * 1024**3
 MIN_SECONDS, MAX_SECONDS = 24 * 3600, 14 * 24 * 3600
 """An unused copy stays at least and at most this long."""
 _MAX_PACKS = 50
-"""git searches each pack for an object. Above this number, which is git's own, they are packed anew."""
+"""git searches each pack for an object. Above this number, which is git's own, they are repacked."""
 _PACKS = "objects/pack"
 _PACK_OBJECTS = ("pack-objects", "--quiet", "--revs", "--delta-base-offset", "--window=0", "--compression=1")
 """Without a window, git copies the deltas that exist and searches for no new ones."""

@@ -34,7 +34,8 @@ class Person(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """In whose name commits are written. By default the role is the author, and codeconvoy the committer."""
+    """The identity under which commits are written. By default the role is the author, and codeconvoy the
+    committer."""
 
     author: Person | None = None
     committer: Person | None = None

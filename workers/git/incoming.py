@@ -19,7 +19,7 @@ Differences = Mapping[str, tuple[Entry | None, Entry | None]]
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """Where the changes of a workspace stand among the commits of its repository."""
+    """The position of a workspace's changes among the commits of its repository."""
 
     workspace: str
     base: str
@@ -88,7 +88,7 @@ def contains(repo: pygit2.Repository, tip: str, commit: str) -> bool:
 
 
 def incoming(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> Differences | None:
-    """What a commit changes over those that the workspace holds already; None if it is one of them.
+    """Return a commit's changes relative to the commits that the workspace holds; None if it is one of them.
 
     Raises:
         BadInput: it has no ancestor in common with them.

@@ -21,7 +21,7 @@ _MAX_LINKS = 5
 _RECENT_COMMITS = 1_000
 """Commits of a branch that are searched for published ones."""
 _IN_USE = ("rebase-merge/head-name", "rebase-apply/head-name", "BISECT_START")
-"""Where git keeps the branch that a work tree returns to after a rebase or a bisection."""
+"""The files in which git stores the branch that a work tree returns to after a rebase or a bisection."""
 
 
 def check_branch(name: str) -> str:

@@ -1,4 +1,4 @@
-"""Pushes a branch from the mirror to its remote, and tells a refusal from an outage.
+"""Pushes a branch from the mirror to its remote, and distinguishes a refusal from an outage.
 
 An outage is waited for. A refusal would only be repeated, so it ends the job.
 """
@@ -17,7 +17,7 @@ from codeconvoy.workers.git.source import Remote, Source, remote_refs_of
 PUSH = ("push", "--quiet", "--no-verify", "--no-follow-tags", "--recurse-submodules=no")
 _DRY_RUN_SECONDS = 60.0
 _REFUSED = "refs/convoy/refused"
-"""Where the mirror keeps commits that the remote has refused."""
+"""The mirror's ref for commits that the remote has refused."""
 _OUTAGE = re.compile(
     r"(returned error:|HTTP) (5\d\d|408|429)|could not resolve|(failed|unable) to connect|couldn't connect"
     r"|connection (refused|reset|closed)|closed by remote host|timed out|unreachable|no route to host"

@@ -15,7 +15,7 @@ _LOGIN = re.compile(r"\A(https?://)[^/]*@", re.IGNORECASE)
 
 @dataclass(frozen=True, slots=True, repr=False)
 class PullRequestTarget:
-    """Where a pull request goes. The URLs of a local repository's remotes may hold a password."""
+    """The destination of a pull request. The URLs of a local repository's remotes may hold a password."""
 
     base_url: str
     """The repository that gets the pull request."""

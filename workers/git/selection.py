@@ -58,7 +58,7 @@ class Selection:
     absent: tuple[str, ...]
     """Named paths that hold no file: they may be created."""
     skipped: tuple[Skipped, ...]
-    """At most `MAX_SKIPPED` of them."""
+    """The skipped files, at most `MAX_SKIPPED`."""
 
 
 class Unfit(Exception):

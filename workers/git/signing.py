@@ -1,7 +1,7 @@
 """Writes commits again under the user's identity, and signs them.
 
-`git fast-import` can do neither in one pass: a signature, and the digest by which codeconvoy knows a commit
-under somebody else's name, both cover the id of the tree that it is still building.
+`git fast-import` can do neither in one pass: a signature, and the digest by which codeconvoy recognises a
+commit that has another author, both cover the id of the tree that it is still building.
 """
 
 from collections.abc import Mapping

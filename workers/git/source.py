@@ -26,7 +26,7 @@ from codeconvoy.workers.git.command import DEADLINE_SECONDS, GitFailed, default_
 from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
-"""Of a repository's path or URL."""
+"""Limit on the length of a repository's path or URL."""
 _SCHEMES = ("https", "http", "ssh", "git")
 _HELPER = re.compile(r"[A-Za-z0-9+.-]*::")
 _SCP_LIKE = re.compile(r"[^/:]+:.")
@@ -48,9 +48,9 @@ _FORMATS = {
     "partialclone": ("it is a partial clone", "Give a full clone"),
 }
 _ASKED = "refs/convoy/asked"
-"""Where a ref is fetched to that no branch or tag leads to, such as a pull request's."""
+"""The local ref for a fetched ref that no branch or tag leads to, such as a pull request's."""
 _TAKEN = "refs/convoy/taken"
-"""Where commits are fetched to that a branch has held once."""
+"""The local ref for fetched commits that a branch once held."""
 _LEFT_SECONDS = 60.0
 """A lock of git's own that is older was left by a git that was killed: it holds them for moments."""
 _MIRROR = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
@@ -177,7 +177,7 @@ def common_directory(repo: pygit2.Repository) -> Path:
 
 
 def ref_name(source: Source, ref: str) -> str:
-    """One name for all spellings of a ref, which stays when somebody checks out another branch.
+    """Return one name for all spellings of a ref. It stays valid when another branch is checked out.
 
     Raises:
         Unavailable: the remote can't be asked for its default branch.
@@ -227,7 +227,7 @@ def refresh(source: Source) -> None:
 
 
 def fetch_commits(source: Source, commits: Sequence[str]) -> None:
-    """Bring commits into the mirror of a URL that no branch leads to any more: somebody has amended them.
+    """Fetch commits into a URL's mirror that no branch leads to any more, because they were amended.
 
     Those that the remote doesn't give are left out, and so are all that a local repository lacks.
 
@@ -258,7 +258,7 @@ def remote_refs_of(url: str) -> dict[str, str]:
 
 
 def explained(failed: GitFailed) -> BadInput | Unavailable:
-    """What a failed fetch or listing means for the user."""
+    """Turn a failed fetch or listing into an error for the user."""
     unread = unread_format(failed.reason)
     if unread is not None:
         return unread
@@ -329,7 +329,7 @@ def _around(path: Path, reason: str) -> Path | None:
 
 
 def unread_format(reason: str) -> BadInput | None:
-    """What to do about a repository in a format that can't be read; None if that is not what is wrong."""
+    """Return the error for a repository in an unreadable format; None if `reason` is about something else."""
     if _OBJECT_FORMAT.search(reason):
         remedy = "Copy it into a SHA-1 one: git fast-export --all | git -C NEW fast-import"
         return BadInput("repository", "its object format is SHA-256, which can't be read", remedy)

@@ -46,7 +46,7 @@ _KEYS = {
 
 @dataclass(frozen=True, slots=True)
 class Trailers:
-    """Which change of which workspace a commit holds, and who made it."""
+    """Identifies the change and the workspace that a commit belongs to, and its author."""
 
     workspace: str
     change: int
@@ -119,7 +119,8 @@ def text_of(commit: pygit2.Commit) -> str:
 
 
 def of_commit(commit: pygit2.Commit) -> Trailers | None:
-    """The trailers of a commit that codeconvoy wrote and nobody has amended or rebased; else None."""
+    """Return the trailers of a commit by codeconvoy; None for other commits, and for amended or rebased
+    ones."""
     text, committer = text_of(commit), commit.committer
     if digest := re.search(rf"\n{_DIGEST}: (\w+)", text):
         is_ours = digest[1] == _digest(str(commit.tree_id), [str(parent) for parent in commit.parent_ids])

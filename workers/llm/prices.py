@@ -24,7 +24,7 @@ MODEL_PROVIDERS = frozenset(("openai", "anthropic", "gemini"))
 """Providers whose calls cost money. What a rule set does costs none; what a program or a package's
 provider spends is not known here, and is not counted."""
 MARGIN_PERCENT = 25
-"""Added to the price of a listed model that stands in for an unlisted one."""
+"""Added to the price of a listed model that is used to estimate an unlisted one."""
 _WRITE, _WRITE_1H, _SEARCH_USD = Decimal("1.25"), Decimal(2), Decimal("0.01")
 """The vendors' usual terms: cache writes as multiples of the input price, and the fee of a web search."""
 _MILLION = 1_000_000
@@ -44,7 +44,7 @@ class OwnPrice:
     cached: Decimal
     out: Decimal
     written: Decimal | None = None
-    """None: the vendors' usual multiple of `into`."""
+    """The price of cache writes; None for the vendors' usual multiple of `into`."""
     assumption = ""
 
     def nano_usd(self, tokens: Tokens) -> int:
@@ -66,7 +66,7 @@ class ListPrice:
 
     listed: "ModelPrice"
     assumption: str = ""
-    """Set if they stand in for those of another model: names both. The margin is added then."""
+    """Names both models if these prices estimate another model's. The margin is then added."""
 
     def nano_usd(self, tokens: Tokens) -> int:
         """Return billionths of a dollar, rounded up."""

@@ -14,7 +14,7 @@ class Prompt:
     message: str
     json_schema: Mapping[str, object] | None = None
     files_left_out: int = 0
-    """Of those that the task names."""
+    """Number of the task's files that are left out of the prompt."""
     unmapped: int = 0
     """Files of the repository that are neither shown nor on the map."""
     before: tuple[Message, ...] = ()

@@ -1,9 +1,8 @@
 """The store of conversations with models, in Redis.
 
-Texts are kept once under their SHA-256, compressed and without secrets; beside them each task has a
-list of its calls, which names them. All of it ends by itself after a time, and the oldest goes first
-where it grows over its room. The logs hold hashes alone, so nothing that decides is in here: Redis may
-lose it at any moment, and nobody rebuilds it.
+Each text is stored once under its SHA-256, compressed and redacted. Each task has a list of its calls, which
+refer to the texts. Everything expires, and the oldest entries are evicted when the store is full. The logs
+hold only hashes, and no decision depends on this store: Redis may lose it at any time, and it is not rebuilt.
 """
 
 import uuid
@@ -26,11 +25,11 @@ from codeconvoy.workers.store.scripts import reached
 KEEP_SECONDS = 7 * 24 * 3_600
 KEEP_MEGABYTES = 1_024
 MAX_TEXT_BYTES = 2 * 2**20
-"""Of one text, compressed: a larger one is not kept."""
+"""Limit on the compressed size of one text. A larger one is not stored."""
 MAX_PLAIN_BYTES = 64 * 2**20
-"""Of one text before that."""
+"""Limit on the size of one text before compression."""
 MAX_CALLS = 200
-"""Of one task, the latest; some hundreds of bytes each."""
+"""Number of a task's latest calls that are stored. Each takes a few hundred bytes."""
 MAX_BATCHES = 2_000
 """Batches of one task's transcript that are kept, the latest ones."""
 _RECENT_BATCHES = 8
@@ -97,14 +96,14 @@ class Keep:
     seconds: int = KEEP_SECONDS
     """0: nothing is kept."""
     megabytes: int = KEEP_MEGABYTES
-    """Of the whole fleet, compressed."""
+    """Limit on the compressed size of the whole fleet's store."""
 
 
 KEEP = Keep()
 
 
 class KeptPrompt(msgspec.Struct, frozen=True, kw_only=True):
-    """What a model was sent."""
+    """A prompt as it was sent to a model."""
 
     system: str
     messages: tuple[Message, ...]
@@ -127,7 +126,7 @@ class KeptCall(msgspec.Struct, frozen=True, kw_only=True):
     prompt: str
     """The prompt's SHA-256, as `Usage.prompt_sha256` has it: of what was sent, secrets and all."""
     reply: str = ""
-    """That of the kept reply; empty where there was none, or an empty one."""
+    """The SHA-256 of the stored reply; empty if there was no reply, or an empty one."""
     outcome: str
     """Why the reply ended; or the failure's kind, or `cancelled`."""
     reason: str = ""
@@ -137,7 +136,7 @@ class KeptCall(msgspec.Struct, frozen=True, kw_only=True):
     request_id: str = ""
     seconds: float
     recorded: bool = False
-    """It was answered by the reply to the same prompt, given before: nothing was paid for it."""
+    """The call reused the reply to an earlier, equal prompt, and cost nothing."""
 
 
 class EntryKind(StrEnum):
@@ -163,7 +162,7 @@ _BATCHES = msgspec.msgpack.Decoder(tuple[str, tuple[TranscriptEntry, ...]])
 
 
 class PromptStore(Protocol):
-    """Where conversations are kept. Every call may raise Unavailable."""
+    """Stores conversations. Every method may raise Unavailable."""
 
     async def keep(self, origin: Origin, call: KeptCall, prompt: KeptPrompt, reply: str) -> bool:
         """Keep a call with its texts; False where a text was too large and only the call is kept."""
@@ -263,7 +262,7 @@ class RedisPrompts(PromptStore):
         return msgspec.msgpack.decode(zlib.decompress(raw), type=kind) if raw else None
 
     def _accounts(self) -> tuple[str, str]:
-        """Where the age and the size of each key stand."""
+        """Return the Redis keys that record the age and the size of each entry."""
         return f"{self._base}:ages", f"{self._base}:sizes"
 
     def _key(self, kind: str, workspace: str, name: str) -> str:
@@ -289,7 +288,7 @@ def prompt_of(request: Call, redact: Redact) -> KeptPrompt:
 
 
 def reply_key(text: str) -> str:
-    """Under what a reply is kept; empty for an empty one."""
+    """Return the key under which a reply is stored; empty for an empty reply."""
     return sha256(text.encode("utf-8", "replace")).hexdigest() if text else ""
 
 

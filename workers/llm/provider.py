@@ -22,8 +22,8 @@ from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens
 from codeconvoy.workers.source_code import tokens
 
 Credentials = Mapping[str, str]
-"""Secrets by name (`openai`, `anthropic`, or what a role's option `key` says), handed in by the
-entry point: nothing here reads the environment."""
+"""Secrets by name: `openai`, `anthropic`, or the value of a role's option `key`. The entry point passes them
+in; this package does not read the environment."""
 
 
 def key_variable(name: str, kind: str = "API_KEY") -> str:
@@ -38,7 +38,7 @@ def key_variable(name: str, kind: str = "API_KEY") -> str:
 
 DEFAULT_MAX_OUTPUT_TOKENS = 16_384
 IDLE_SECONDS = 120.0
-"""Of silence in a stream. Servers say that they are alive while a model thinks, but not all of them do."""
+"""Timeout for silence in a stream. Not all servers send keep-alives while a model thinks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Whose call it is: for the account and for the record, never a part of the prompt."""
+    """Identifies the caller, for accounting and records. It is never part of the prompt."""
 
     workspace: str
     job_id: str
@@ -141,7 +141,7 @@ class Call:
     json_schema: Mapping[str, object] | None = None
     """The reply must be JSON of this schema: objects closed, every property required."""
     deadline_seconds: float = 120.0
-    """For the whole call, not for one read."""
+    """Timeout for the whole call, not for one read."""
     origin: Origin | None = None
     meter: Meter | None = None
     """Set inside of the chain, where the call is paid for by a budget."""
@@ -157,17 +157,17 @@ class Stop(StrEnum):
 
     FINISHED = "finished"
     TRUNCATED = "truncated"
-    """At max_output_tokens, or at the end of the model's context."""
+    """The reply has reached max_output_tokens, or the end of the model's context."""
     REFUSED = "refused"
     EMPTY = "empty"
-    """The model finished, and said nothing."""
+    """The model has finished without any output."""
     TOOLS = "tools"
     """The model called a tool. None was offered."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What came back."""
+    """A model's reply to a call."""
 
     text: str
     usage: Usage
@@ -175,18 +175,18 @@ class Reply:
     stop: Stop
     request_id: str = ""
     usage_estimated: bool = False
-    """The server told no usage: `usage` is a guess on the high side."""
+    """The server reported no usage, so `usage` is a high estimate."""
     tokens_written: int = 0
-    """Of `tokens_in`, what the server put into its cache, at a price of its own."""
+    """The part of `tokens_in` that the server wrote to its cache, which has its own price."""
     recorded: bool = field(default=False, compare=False)
-    """It was given to the same prompt before, and nothing was paid for it now."""
+    """The reply was reused from an earlier, equal prompt, and cost nothing."""
     body: bytes = b""
     """The response as the server sent it, if the request was forwarded."""
     surcharges: Surcharges = NO_SURCHARGES
 
     @property
     def tokens(self) -> Tokens:
-        """What is billed for the reply."""
+        """The tokens that are billed for the reply."""
         usage = self.usage
         return Tokens(
             usage.tokens_in, usage.tokens_cached, usage.tokens_out, self.tokens_written, self.surcharges
@@ -194,7 +194,7 @@ class Reply:
 
 
 class Failure(StrEnum):
-    """Why a call failed, for whoever decides about trying again."""
+    """The kind of a call's failure, which decides about retrying."""
 
     KEY = "key"
     """Missing, wrong or without rights: never an outage, and trying again won't help."""
@@ -209,13 +209,13 @@ class Failure(StrEnum):
     CONNECTION = "connection"
     """Refused, cut, or not reachable."""
     GARBLED = "garbled"
-    """The server answered what is no reply of its API, or what nobody knows to be a whole one."""
+    """The response is no valid reply of the server's API, or may be incomplete."""
     INTERRUPTED = "interrupted"
     """The reply began, and was not completed."""
 
 
 FINAL = frozenset({Failure.KEY, Failure.QUOTA, Failure.REJECTED})
-"""What trying again won't change."""
+"""Failures that a retry does not fix."""
 
 
 class CallFailed(AgentError):
@@ -241,7 +241,7 @@ class CallFailed(AgentError):
         self.code = code
         """The server's own word for the error, where it has one."""
         self.retry_after = retry_after
-        """Seconds that the server asked to wait; None where it did not say."""
+        """Seconds that the server asked to wait; None if it gave no time."""
         self.is_sent = is_sent
         """False where it is certain that no byte of the request reached the server."""
         self.body = body
@@ -253,7 +253,7 @@ class CallFailed(AgentError):
         self.usage_limit: float | None = None
         """Seconds until the account may call again, if it has reached a usage limit."""
         self.billed: Tokens | None = None
-        """What the request has used, if the server ended its reply with an error."""
+        """The tokens that the request has used, if the server ended its reply with an error."""
         self.is_billed_estimated = False
 
     def __str__(self) -> str:
@@ -279,7 +279,7 @@ class ModelUnavailable(Unavailable):
     def __init__(self, service: str, reason: str, remedy: str, *, retry_within: float | None = None) -> None:
         super().__init__(service, reason, remedy, retry_within=retry_within)
         self.usage: Usage | None = None
-        """What was spent before, for the same task."""
+        """The cost of earlier calls for the same task."""
 
 
 class Provider(Protocol):
@@ -306,7 +306,7 @@ def host_of(base_url: str) -> str:
 
 
 def server_of(role: Role) -> str:
-    """What a breaker and a rate belong to: provider, server and model."""
+    """Return the name that scopes a breaker and a rate: provider, server and model."""
     host = host_of(role.options.get("base_url", ""))
     return ":".join(part for part in (role.provider, host, role.model) if part)
 
@@ -321,7 +321,7 @@ def fingerprint(provider: str, request: Call) -> str:
 
 
 def input_tokens(request: Call) -> int:
-    """The tokens that a call says, about."""
+    """Estimate the input tokens of a call."""
     if request.forwarded is not None:
         return min(tokens.estimate(request.forwarded.body), request.forwarded.max_tokens_in)
     return tokens.estimate(request.system, *(message.content for message in request.messages))
@@ -353,8 +353,8 @@ def reply_of(
         request: what was asked.
         text: what came back.
         stop: why it ended; `FINISHED` without any text becomes `EMPTY`.
-        counted: tokens in (cached ones among them), cached and out, as the server told them. If it told
-            none, or what can't be, they are guessed.
+        counted: input tokens (including cached ones), cached tokens and output tokens, as the server reported
+            them. Missing or impossible counts are estimated.
         request_id: the server's own, if any.
         written: of the tokens in, what the server put into its cache.
     """

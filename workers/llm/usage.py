@@ -10,13 +10,13 @@ from codeconvoy.schemas.events import Usage
 
 @dataclass(frozen=True, slots=True)
 class Surcharges:
-    """What a vendor bills beyond the ordinary prices of tokens."""
+    """A vendor's charges beyond the ordinary prices of tokens."""
 
     written_1h: int = 0
-    """Of the tokens that were written to the cache, those that stay for an hour."""
+    """The tokens written to the cache that stay there for an hour."""
     searches: int = 0
     percent: int = 100
-    """Of the ordinary prices of tokens."""
+    """The price as a percentage of the ordinary one."""
 
 
 NO_SURCHARGES = Surcharges()
@@ -36,7 +36,7 @@ class Tokens:
 
 
 def percent_of(fields: Mapping[str, object]) -> int:
-    """Return the percentage of the ordinary prices that the fields of a request or reply stand for.
+    """Return the percentage of the ordinary prices that the fields of a request or reply select.
 
     The price table has neither fast mode nor inference in one country.
     """

@@ -19,7 +19,7 @@ class Spent:
 
     role: str
     used: int = 0
-    """Of its finished calls, in and out, and the input of cancelled ones, as far as it can be guessed."""
+    """Input and output tokens of finished calls, plus the estimated input of cancelled ones."""
 
 
 class MovedCalls:
@@ -40,7 +40,7 @@ class MovedCalls:
         )
         registry.register(OldMetrics(self._wasted))
         self._goes: dict[tuple[str, int], Spent] = {}
-        """By task and round."""
+        """The spending of each task and round."""
 
     def expose(self, role: str) -> None:
         """Show what nothing has been counted of yet: `increase` takes no notice of a first value."""

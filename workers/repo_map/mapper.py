@@ -36,11 +36,11 @@ IMPORT_SECONDS = 10.0
 """How long the projection may take to know of a job's import."""
 LOOK_SECONDS = 0.05
 SUFFIXES = (".py", ".pyi")
-"""Of files that are looked into. Of others the path is shown."""
+"""The suffixes of files that are outlined. Other files are shown by their path only."""
 
 
 class MapStore(Protocol):
-    """Where maps are kept. Every call may raise Unavailable."""
+    """Stores maps. Every method may raise Unavailable."""
 
     async def get(self, task: Task, tokens: int) -> RepoMap | None:
         """The map that this round of a task was shown."""
@@ -83,7 +83,7 @@ class Mapper:
         self._looking = asyncio.Lock()
 
     async def of(self, task: Task, own: Sequence[str]) -> RepoMap:
-        """The map for a task that names these files besides its own.
+        """Return the map for a task. `own` lists the further files that the task names.
 
         Raises:
             Unavailable: the projection is too far behind, or away.
@@ -113,7 +113,7 @@ class Mapper:
         return (*imported.files, *imported.absent)
 
     async def _outlines(self, workspace: str, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
-        """What each file defines; nothing of other languages."""
+        """Return the outline of each file. It is empty for files that are not Python."""
         found: dict[str, Outline] = {file.path: Outline() for file in sorted(files, key=lambda one: one.path)}
         wanted: list[SeenFile] = []
         for file in files:

@@ -14,13 +14,13 @@ from tree_sitter import Language, Node, Parser, Query, QueryCursor
 from codeconvoy.workers.source_code.charset import as_utf_8
 
 MAX_SOURCE_BYTES = 128 * 1024
-"""Of a file, what is looked at: parsing this takes some 30 ms, in which nothing else runs."""
+"""Only this much of a file is parsed. That takes about 30 ms, in which nothing else runs."""
 MAX_DEFINITIONS = 500
 MAX_NAMES = 2_000
 MAX_NAME_CHARS = 80
 MAX_SIGNATURE_CHARS = 160
 MAX_DEPTH = 8
-"""Of classes in classes."""
+"""Limit on the nesting of classes."""
 INDENT = "    "
 
 _USES = """
@@ -63,15 +63,15 @@ class Definition(msgspec.Struct, frozen=True, gc=False):
 
     name: str
     line: int
-    """From 1."""
+    """The line number, counted from 1."""
     text: str
-    """Its signature as a stub would have it, on one line each with its decorators, indented."""
+    """The indented signature, as in a stub file. It and each decorator take one line."""
     within: int = -1
     """The number of the class that it is defined in, which comes before it; -1: none."""
 
 
 class Outline(msgspec.Struct, frozen=True):
-    """What is known of a file's source."""
+    """The summary of a file's source that maps are made from."""
 
     definitions: tuple[Definition, ...] = ()
     uses: Mapping[str, int] = {}
@@ -79,7 +79,7 @@ class Outline(msgspec.Struct, frozen=True):
 
     @property
     def size(self) -> int:
-        """About how many bytes of memory it takes."""
+        """The approximate memory use, in bytes."""
         return 200 + sum(250 + len(each.text) for each in self.definitions) + 120 * len(self.uses)
 
 
@@ -100,7 +100,7 @@ class Outliner:
 
 
 def _definitions(root: Node) -> Iterator[Definition]:
-    """In the order of the source; a class before what is in it."""
+    """Yield the definitions in source order, each class before its members."""
     stack: list[tuple[Node, int, int]] = [(root, -1, 0)]
     count = 0
     while stack and count < MAX_DEFINITIONS:
@@ -121,7 +121,6 @@ def _definitions(root: Node) -> Iterator[Definition]:
 
 
 def _definition(node: Node, inner: Node, within: int, depth: int) -> Definition | None:
-    """What a statement defines, if it does."""
     if inner.type == "expression_statement":
         return _constant(inner, within, depth)
     if inner.type not in ("class_definition", "function_definition"):
@@ -149,7 +148,7 @@ def _function(node: Node, name: str) -> str:
 
 
 def _listed(node: Node) -> str:
-    """What stands between brackets, without its comments."""
+    """Return the text between a node's brackets, without comments."""
     return f"({', '.join(_line(child) for child in node.named_children if child.type != 'comment')})"
 
 
@@ -180,7 +179,7 @@ def _cut(line: str) -> str:
 
 
 def _line(node: Node) -> str:
-    """Its source on one line, with single spaces."""
+    """Return a node's source on one line, with single spaces."""
     return " ".join((node.text or b"").decode("utf-8", "replace").split())
 
 

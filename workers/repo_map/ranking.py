@@ -1,9 +1,8 @@
 """Ranks the definitions of a repository by how much they matter to a task.
 
-In the way of aider's repository map: files are nodes, and a file points to the files that define the
-names which it uses, the more the more often. A walk along these edges that keeps starting anew at the
-task's own files (personalised PageRank, Page et al. 1999) says how near a file is; what a file has of
-that goes to the definitions that it uses.
+As in aider's repository map, files are nodes, and a file has an edge to each file that defines a name it
+uses, weighted by the number of uses. Personalised PageRank (Page et al. 1999), restarting at the task's own
+files, gives each file a score. A file passes its score on to the definitions that it uses.
 
 Everything is summed up in the order of paths and names, so equal inputs give equal ranks to the last bit.
 """
@@ -17,19 +16,19 @@ from codeconvoy.workers.repo_map.outline import Definition, Outline
 
 DAMPING = 0.85
 TURNS = 40
-"""Of the walk at most: 0.85^40 is 0.0015."""
+"""Limit on the iterations of the walk: 0.85^40 is 0.0015."""
 CLOSE_ENOUGH = 1e-4
 MAX_DEFINERS = 40
-"""A name that more files define tells nothing about where it comes from."""
+"""A name that more files define is ignored, since its origin is ambiguous."""
 NAMED = 10.0
-"""What a use of a name weighs more when the goal speaks of it,"""
+"""Weight of a name that the goal mentions."""
 TELLING = 3.0
-"""and when it is long and made of several words,"""
+"""Weight of a long name that is made of several words."""
 PRIVATE = 0.1
-"""and when it is not meant for others."""
+"""Weight of a private name."""
 _TELLING_CHARS = 8
 _LEAST_CHARS = 3
-"""Of a word that may be a name."""
+"""Minimum length of a word that may be a name."""
 _WORD, _PATH = re.compile(r"[^\W\d]\w*"), re.compile(r"[\w./-]+")
 
 
@@ -43,7 +42,7 @@ class Ranked:
 
 
 def _is_meant(word: str, definers: Mapping[str, Sequence[int]]) -> bool:
-    """Whether a word of the goal speaks of what has that name: not where it may be plain English."""
+    """Return whether a word of the goal refers to a definition. A word that may be plain English does not."""
     return _is_several(word) or len(definers.get(word, ())) == 1
 
 
@@ -103,7 +102,8 @@ def _seeds(
     named: frozenset[str],
     definers: Mapping[str, Sequence[int]],
 ) -> list[float]:
-    """Where the walk starts: the task's files, what the goal names; everywhere where it names nothing."""
+    """Return the walk's start weights: the task's files and those that the goal names, or all files if there
+    are none."""
     weights, spelled = [0.0] * len(paths), {word.strip("./") for word in _PATH.findall(goal)}
     for number, path in enumerate(paths):
         stem = path.rpartition("/")[2].partition(".")[0]
@@ -119,7 +119,7 @@ def _seeds(
 def _edges(
     number: int, outline: Outline, definers: Mapping[str, Sequence[int]], named: frozenset[str]
 ) -> list[_Edge]:
-    """What a file uses of others. Its own uses of what it defines tell nothing about others."""
+    """Return a file's uses of other files. Uses of its own definitions are ignored."""
     found: list[_Edge] = []
     for name, count in outline.uses.items():
         files = definers.get(name, ())
@@ -147,7 +147,7 @@ def _summed(edges: Iterable[_Edge]) -> list[tuple[int, float]]:
 
 
 def _walk(edges: Sequence[Sequence[tuple[int, float]]], seeds: Sequence[float]) -> list[float]:
-    """Personalised PageRank, by power iteration; who points nowhere starts anew."""
+    """Compute personalised PageRank by power iteration. A node without edges restarts the walk."""
     ranks = list(seeds)
     for _ in range(TURNS):
         lost = sum(rank for rank, out in zip(ranks, edges, strict=True) if not out)
@@ -172,7 +172,8 @@ def _shares(
     definers: Mapping[str, Sequence[int]],
     named: frozenset[str],
 ) -> dict[tuple[int, str], float]:
-    """What each definition gets of the files that use it; and of the start, where the goal names it."""
+    """Return each definition's share of the scores of the files that use it, and of the start weight if the
+    goal names it."""
     shares: dict[tuple[int, str], float] = {}
     for rank_, some in zip(near, edges, strict=True):
         total = sum(weight for _, _, weight in some)

@@ -5,8 +5,8 @@
         def area(self) -> float: ...
     notes/shapes.md
 
-Of the definitions those that matter most to a task, as a stub file would have them; of other files
-and languages the paths, nearest first. What is not there is counted.
+A map shows the definitions that matter most to a task, as in a stub file, and then the paths of other files,
+nearest first. Files that are left out are counted.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -20,7 +20,7 @@ from codeconvoy.workers.source_code import tokens
 
 DEFAULT_TOKENS = 2_000
 KEPT_TIMES = 2
-"""What a map holds, in budgets: more than is shown, since files that are shown in full drop out of it."""
+"""A map holds this many token budgets, because files that are shown in full are later dropped from it."""
 LISTED_SHARE = 4
 """A fourth of the budget is for paths, if there are so many."""
 
@@ -34,23 +34,23 @@ class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class RepoMap(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """What a task may be shown of the rest of its repository, before the room for it is known."""
+    """The candidates for a task's view of its repository, before the room in the prompt is known."""
 
     tokens: int
-    """What it may take of a prompt."""
+    """The map's token budget in a prompt."""
     lines: tuple[Line, ...]
     """The definitions that matter most first."""
     paths: tuple[str, ...]
     """The nearest files first."""
     own: tuple[str, ...]
-    """Which files the task itself names, besides its own one, which is not on the map."""
+    """The further files that the task names. Its own file is not on the map."""
     files: int
     """How many there are."""
 
 
 @dataclass(frozen=True, slots=True)
 class MapExcerpt:
-    """What of a map fits."""
+    """The part of a map that fits into a prompt."""
 
     text: str
     defined: int
@@ -133,7 +133,7 @@ def _chain(definitions: Sequence[Definition], number: int) -> list[int]:
 
 
 def show(whole: RepoMap, limit: int, in_full: Collection[str]) -> MapExcerpt:
-    """As much of a map as fits.
+    """Return as much of a map as fits.
 
     Args:
         whole: the map.
@@ -163,7 +163,7 @@ def show(whole: RepoMap, limit: int, in_full: Collection[str]) -> MapExcerpt:
 
 
 def _drawn(lines: Iterable[Line]) -> list[str]:
-    """By path, and in the order of the source."""
+    """Render the lines, sorted by path and then in source order."""
     drawn, path = list[str](), ""
     for line in sorted(lines, key=lambda line: (line.path, line.line)):
         if line.path != path:
@@ -185,5 +185,5 @@ def _fitting(texts: Iterable[str], limit: int) -> list[str]:
 
 
 def _bytes(text: str) -> int:
-    """Of a line, with its end."""
+    """Return the size of a line, including its newline."""
     return len(text.encode("utf-8", "replace")) + 1

@@ -10,7 +10,7 @@ from codeconvoy.workers.resolution.names import Name
 _IDENTITY = ("id", "name")
 """Keys that name an entry of a list."""
 _MERGE_KEY = "<<"
-"""Stands for the keys of other objects, and may stand there several times."""
+"""YAML's merge key, which includes the keys of other objects and may be repeated."""
 
 
 class Pairs(tuple[tuple[object, object], ...]):
@@ -47,7 +47,7 @@ def read_names(form: str, content: bytes) -> Iterator[Name]:
 
 
 def _identity(entry: object) -> str:
-    """What an entry of a list calls itself."""
+    """Return the value that identifies an entry of a list."""
     pairs = entry if isinstance(entry, Pairs) else entry.items() if isinstance(entry, dict) else ()
     # YAML allows lists and objects as keys, which no dict does.
     named = {key: str(value) for key, value in pairs if key in _IDENTITY and isinstance(value, str | int)}

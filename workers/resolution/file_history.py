@@ -28,7 +28,7 @@ class FileVersion(NamedTuple):
 
     path: str
     entry: Entry | None
-    """None: there is no such file."""
+    """The file's entry; None if it does not exist."""
     change: int = _NO_CHANGE
 
 
@@ -93,7 +93,7 @@ def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool =
     Args:
         texts: all versions, the oldest first. The result holds indices of these.
         edited: the edited text.
-        ignores_blank: blank lines are nobody's work.
+        ignores_blank: leave blank lines out of the comparison.
     """
     writers, deletions = _blame(texts)
     counts = bytes.strip if ignores_blank else bool

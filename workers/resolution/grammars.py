@@ -1,7 +1,7 @@
 """The nodes of syntax trees that define a name, by programming language.
 
-A label holds what tells legal doubles apart: the parameters of an overload, the receiver of a method, the
-condition of a variant, or the kind of name where types and values have names of their own.
+A label holds what distinguishes legal duplicates: the parameters of an overload, the receiver of a method,
+the condition of a variant, or the kind of name where types and values have names of their own.
 """
 
 import re
@@ -17,7 +17,7 @@ Rule = Callable[[Node, Sequence[Node]], Iterator[str]]
 """The labels that a node defines. It is given the decorators or attributes in front of the node, too."""
 
 SOURCE = " from "
-"""Between a label and what is imported under it, if the same import may be repeated."""
+"""Separates a label from the source of its import, if the same import may be repeated."""
 
 _SPACE = re.compile(r"\s+")
 _GO_PACKAGE = re.compile(r"([^/]+?)(?:\.v\d+)?(?:/v\d+)?$")
@@ -25,21 +25,21 @@ _ACCESSOR = re.compile(r"\.(?:setter|getter|deleter)$")
 
 
 class Grammar(NamedTuple):
-    """What matters of a language's syntax tree. All strings are types of nodes."""
+    """The relevant parts of a language's syntax tree. All strings are node types."""
 
     package: str
     """The package of the grammar, imported when it is needed."""
     rules: Mapping[str, Rule]
     scopes: frozenset[str]
-    """Those whose names are their own."""
+    """Nodes that open a scope of names."""
     holders: Mapping[str, Callable[[Node], str]]
-    """Those whose name stands before the names in them."""
+    """Nodes that qualify their members' names, such as classes."""
     leaves: frozenset[str] = frozenset()
-    """Those that are not looked into."""
+    """Nodes whose children are not visited."""
     marks: frozenset[str] = frozenset()
-    """Those that say something of the next node: decorators, attributes."""
+    """Nodes that annotate the next node, such as decorators and attributes."""
     outermost: frozenset[str] = frozenset()
-    """Those whose rule counts only outside of all scopes."""
+    """Nodes whose rule applies only outside of all scopes."""
     function: str = "language"
     """The function of the package that gives the grammar."""
 
@@ -292,7 +292,7 @@ _GO = Grammar(
 
 
 def _java_function(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """A method or constructor with the types of its parameters, which tell overloads apart."""
+    """Label a method or constructor with its parameter types, which distinguish overloads."""
     parameters = node.child_by_field_name("parameters")
     found = parameters.named_children if parameters is not None else ()
     types = (_java_type(one) for one in found if one.type in ("formal_parameter", "spread_parameter"))

@@ -16,7 +16,7 @@ from codeconvoy.workers.resolution.regions import BINARY_PROBE
 from codeconvoy.workers.source_code.charset import as_utf_8, is_binary
 
 MAX_LEXED_BYTES = 256 * 1024
-"""Of larger files nobody looks which lines are comments: half a second."""
+"""Larger files are not lexed for comments. This size takes half a second."""
 MAX_SHOWN = 200
 """Characters of a line that is named."""
 _WORD = re.compile(r"\w+")
@@ -45,10 +45,10 @@ def find_loss(
     *,
     is_own: bool = False,
 ) -> str:
-    """What a side did to a file and the result lacks, as a line of text; empty if nothing is lost.
+    """Describe in one line a change of a side that the result lacks. Return "" if nothing is lost.
 
     Args:
-        path: its suffix says what a comment is.
+        path: its suffix selects the syntax of comments.
         base: what both sides started from.
         side: what one side made of it.
         other: what the other side made of it. If both added the same name, one of them may win.
@@ -85,7 +85,7 @@ def _shown(row: str) -> str:
 
 
 class _Lines:
-    """The lines of a file, and what they say."""
+    """The lines of a file, and the words of each."""
 
     def __init__(self, path: str, content: bytes) -> None:
         self.content = as_utf_8(content)
@@ -97,7 +97,7 @@ class _Lines:
         self.code_count = Counter(self.code)
 
     def lacks(self, other: "_Lines", number: int) -> bool:
-        """Whether a line of another version, one that says something, is not here, or less often."""
+        """Return whether a line of another version has words, and occurs less often in this one."""
         words = other.told[number]
         return bool(words) and self.count[words] < other.count[words]
 
@@ -115,7 +115,7 @@ class _Lines:
 
 
 def _is_like(words: Words, row: Words) -> bool:
-    """Whether a line holds what another one said, but for a word, or a quarter of them."""
+    """Return whether a line has the words of another one, except for one word or a quarter of them."""
     common = (Counter(words) & Counter(row)).total()
     return common > 0 and common >= len(words) - max(1, len(words) // 4)
 

@@ -16,7 +16,7 @@ _ANCHOR = re.compile(r"""<[^<>]*\s(?:id|name)\s*=\s*["']?([^"'\s>]+)""", re.IGNO
 
 
 def read_names(form: str, content: bytes) -> Iterator[Name]:
-    """The names of a page. A heading stands behind those above it: `changes 1.0 added`."""
+    """Yield the names of a page. A heading is qualified by those above it: `changes 1.0 added`."""
     if front := _FRONT_MATTER.match(content):
         yield from read_data("yaml", front[1])
         content = content[front.end() :]

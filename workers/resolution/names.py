@@ -21,13 +21,13 @@ class Name(NamedTuple):
     """A name that a file gives to something."""
 
     scope: int
-    """The block, object or document that holds it: there it should be unique. Any number that tells the
-    scopes of one file apart."""
+    """A number for the block, object or document in which the name should be unique. It is unique within one
+    file."""
     label: str
-    """The name behind those of what it is in, such as `Box.size`; with what tells legal doubles apart, such
-    as the parameters of an overload."""
+    """The qualified name, such as `Box.size`, with what distinguishes legal duplicates, such as the
+    parameters of an overload."""
     source: str = ""
-    """What an import takes it from, in a language in which the same import may be repeated."""
+    """The source of an import, in a language in which the same import may be repeated."""
 
 
 Read = Callable[[bytes], Iterator[Name]]
@@ -90,7 +90,7 @@ def _found(read: Read, content: bytes) -> list[Name]:
 
 
 def _reader(path: str) -> Read | None:
-    """What reads this kind of file. Its module is imported now, with the grammar that it needs."""
+    """Return the reader for this kind of file. Its module and grammar are imported only now."""
     suffix = PurePosixPath(path).suffix.lower()
     if suffix not in _FORMATS:
         return None

@@ -70,7 +70,7 @@ class ObjectStore:
         }
 
     def patch(self, base: Oid, side: Oid, *, with_binary: bool = True) -> bytes:
-        """What a side has changed, as `git diff` prints it. The contents of both trees must be held."""
+        """Return a side's changes as `git diff` prints them. The contents of both trees must be held."""
         return b"".join(patch.data for patch in self._diff(base, side, with_binary) if patch is not None)
 
     def _diff(self, base: Oid, side: Oid, with_binary: bool = True) -> pygit2.Diff:
@@ -128,7 +128,7 @@ class _Objects(pygit2.OdbBackend):
         return kind, len(data)
 
     def read_prefix_cb(self, oid: Oid) -> tuple[int, bytes, Oid]:
-        """As `read_cb`: nothing here is ever looked up by less than its whole id."""
+        """Read as `read_cb` does: objects are always looked up by their whole id."""
         return *self.held[oid.raw], oid
 
     def write_cb(self, oid: Oid, data: bytes, kind: int) -> None:

@@ -7,7 +7,8 @@ from codeconvoy.workers.resolution.text_merge import mark_text
 
 MAX_REGIONS = 20
 MAX_REGION_BYTES = 64 * 1024
-"""Of all that base and sides hold in the regions: more is no work for hunk by hunk."""
+"""Limit on the total size of base and sides in the regions. Larger conflicts are not resolved hunk by
+hunk."""
 _OPEN, _BASE, _DIVIDER, _CLOSE = b"<<<<<<<", b"|||||||", b"=======", b">>>>>>>"
 _ENDED, _UNENDED = b" ", b"!"
 
@@ -37,8 +38,8 @@ def partial_merge(sides: Sides) -> PartialMerge:
 
 
 def _masked(content: bytes) -> bytes:
-    """The lines behind a sign each, so that none looks like a marker, and all with a newline: the
-    sign says which one had none."""
+    """Prefix each line so that none looks like a marker, and end each with a newline. The prefix records a
+    missing newline."""
     return b"".join(
         _ENDED + line if line.endswith(b"\n") else _UNENDED + line + b"\n" for line in lines(content)
     )

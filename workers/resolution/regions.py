@@ -1,7 +1,7 @@
 """git's merge of two sides of a file, with holes where both changed the same lines.
 
-Each hole is a numbered region, for somebody to fill; the text around the regions is what git merged, and
-stays. So a merge by regions changes nothing outside of them, which `PartialMerge.strays` checks.
+Each conflict is a numbered region to be filled; the text around the regions is what git merged, and stays. So
+a merge by regions changes nothing outside of them, which `PartialMerge.strays` checks.
 """
 
 import re
@@ -18,14 +18,14 @@ class Region:
     """Lines that both sides changed: what they were, and what each side made of them."""
 
     number: int
-    """From 1, in the order of the file."""
+    """The position in the file's order, counted from 1."""
     base: bytes
     sides: tuple[bytes, bytes]
 
 
 @dataclass(frozen=True, slots=True)
 class PartialMerge:
-    """What git merged of two sides, and the regions that it could not."""
+    """The text that git merged from two sides, and the regions that it could not merge."""
 
     texts: tuple[bytes, ...]
     """The merged text before, between and after the regions: one more than there are regions."""
@@ -54,7 +54,8 @@ class PartialMerge:
         return self.strays(content)
 
     def strays(self, content: bytes) -> str:
-        """Where a content is not this merge with its regions replaced; nothing if it is."""
+        """Describe where a content differs from this merge outside of its regions. Return "" if it does
+        not."""
         first, *between = self.texts
         if not content.startswith(first):
             return "it changes lines before the first conflicting region"

@@ -57,11 +57,11 @@ class Restoration:
 
 @dataclass(frozen=True, slots=True)
 class ConcurrentWork:
-    """What has landed in the files of some edits while they were made."""
+    """The changes that have landed in the files of some edits while those were being made."""
 
     histories: Mapping[str, History]
     contents: Mapping[str, bytes]
-    """By blob id: of these histories and of the edits."""
+    """The contents of these histories and of the edits, by blob id."""
     unions: frozenset[str] = frozenset()
     """The paths with the attribute `merge=union`."""
 

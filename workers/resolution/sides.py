@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 
 class Sides(NamedTuple):
-    """What a path holds on each side; None: no file. A renamed file is the same file."""
+    """The content of a path on each side, or None if it has no file. A renamed file is the same file."""
 
     base: bytes | None
     ours: bytes | None

@@ -12,7 +12,7 @@ from codeconvoy.workers.resolution.validate import objections
 
 
 class MergeResult(NamedTuple):
-    """What came of a merge."""
+    """The outcome of a merge."""
 
     content: bytes
     """The merged file. If it is refused: both sides between conflict markers; of a binary file ours."""
@@ -29,7 +29,7 @@ def merge_files(
         base: what both sides started from; None if each created the file.
         ours: one side.
         theirs: the other side.
-        path: its suffix says how the merged file is checked.
+        path: its suffix selects how the merged file is checked.
         is_checked_later: also use the rules whose result needs the project's tests.
 
     Raises:
@@ -64,7 +64,7 @@ def _by_structure(path: str, sides: Sides, marked: bytes, *, is_checked_later: b
 
 
 def mark_conflicts(base: bytes | None, ours: bytes, theirs: bytes, labels: tuple[str, str] = LABELS) -> bytes:
-    """Both sides between git's markers: where they clash or, if they don't, wherever they differ.
+    """Put both sides between git's markers where they conflict or, if they don't, wherever they differ.
 
     Binary files can't have markers: of them it is ours.
 
@@ -78,7 +78,7 @@ def mark_conflicts(base: bytes | None, ours: bytes, theirs: bytes, labels: tuple
 
 
 def whole_sides(ours: bytes, theirs: bytes) -> bytes:
-    """As `mark_conflicts`, without git: nothing that both sides have in common is found."""
+    """Put both whole sides between markers, without git. Common lines are not detected."""
     if b"\0" in ours or b"\0" in theirs:
         return ours
     parts = (f"<<<<<<< {LABELS[0]}".encode(), ours, b"=======", theirs, f">>>>>>> {LABELS[1]}".encode())

@@ -39,12 +39,12 @@ class Clash:
 
 @dataclass(frozen=True, slots=True)
 class MergedTree:
-    """What git made of three trees."""
+    """The result of git's merge of three trees."""
 
     files: Tree
     """All files, but for those that clash."""
     merged: tuple[MergedFile, ...]
-    """Those with a content that no side had."""
+    """The files whose merged content differs from that of every side."""
     clashes: tuple[Clash, ...]
     rules: tuple[str, ...] = ()
     """The rules that `merge_by_structure` has used."""
@@ -164,7 +164,7 @@ class _Sides:
         return Sides(*found)
 
     def clash(self, path: str) -> Clash:
-        """What git could not merge, and why."""
+        """Describe why git could not merge a path."""
         base, ours, theirs = self.entries(path)
         if ours is None or theirs is None:
             return Clash(path, "one side deleted or renamed it, and the other changed it")

@@ -1,8 +1,8 @@
-"""Finds what speaks against a merged file, however clean the merge was.
+"""Finds flaws in a merged file, even if the merge was clean.
 
 Only what is new counts: a flaw that a side had already is not the merge's. Each check is bounded (size,
 time). `ruff` runs as a process, isolated from any configuration, with nothing but the file on its stdin.
-What only some formats need is imported for them: `convoy merge` starts anew for each file.
+Parsers are imported on demand, because git starts `convoy merge` once for each file.
 """
 
 import re
@@ -39,10 +39,10 @@ class _NotLinted(Exception):
 
 
 def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
-    """What speaks against a merged file: empty if nothing does.
+    """Return the reasons to reject a merged file; empty if there are none.
 
     Args:
-        path: its suffix says how it is read.
+        path: its suffix selects the parser.
         merged: its content.
         sides: what it was merged from.
 
@@ -63,7 +63,8 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
 
 
 def unreadable(path: str, merged: bytes, held: Sequence[bytes]) -> tuple[str, ...]:
-    """Why a file can't be taken, whoever merged it: it has markers or does not parse, and its sides do."""
+    """Return the reasons to reject a file, however it was merged: conflict markers or parse errors that its
+    sides lack."""
     if marked := _new_markers(merged, held):
         return (f"the merge left a conflict marker: {marked}",)
     return _flaws(path, merged, held)
@@ -96,7 +97,7 @@ def _new_markers(candidate: bytes, sides: Sequence[bytes]) -> str:
 def _new_findings(
     suffix: str, candidate: bytes, sides: Sequence[bytes], parse: Callable[[bytes], None]
 ) -> tuple[str, ...]:
-    """What ruff finds in the candidate and in no side (undefined names, redefinitions, ...)."""
+    """Return ruff's findings that are in the candidate and in no side, such as undefined names."""
     deadline = time.monotonic() + LINT_SECONDS
     try:
         found = _findings(suffix, candidate, deadline)
@@ -139,7 +140,7 @@ def _findings(suffix: str, content: bytes, deadline: float) -> dict[tuple[str, s
 
 
 def _as_utf8(content: bytes) -> bytes:
-    """Python source as ruff reads it, whatever its coding cookie says. It parses, so it decodes."""
+    """Convert Python source from the encoding of its coding cookie to UTF-8. It parses, so it decodes."""
     import io
     import tokenize
 
@@ -179,7 +180,7 @@ def _parse_toml(content: bytes) -> None:
 
 
 def _parse_yaml(content: bytes) -> None:
-    """Only compose: aliases are resolved, nothing is constructed, own tags are no error."""
+    """Compose the documents without constructing them: aliases are resolved, and custom tags are no error."""
     import yaml
 
     try:

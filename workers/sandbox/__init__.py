@@ -1,1 +1,1 @@
-"""Runs programs that nobody trusts."""
+"""Runs untrusted programs."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 SEARCH_FILES = 20
-"""Read within `SEARCH_SECONDS`: nobody opens so many one by one."""
+"""Reading this many files within `SEARCH_SECONDS` counts as a search."""
 SEARCH_SECONDS = 1.0
 TICK_SECONDS = 0.02
 """Two accesses of a file within this time may get the same timestamp: twice the kernel's longest tick."""
@@ -59,7 +59,7 @@ def records_reads(directory: Path, now_ns: int) -> bool:
 
 @dataclass(slots=True)
 class Reads:
-    """What a program has read of its checkout until now."""
+    """The files of its checkout that a program has read so far."""
 
     are_recorded: bool
     """Whether the file system records reads."""
@@ -87,7 +87,7 @@ class Reads:
         """Note what was read since the last time.
 
         Args:
-            files: what the file system tells of all files.
+            files: the status of all files.
             snapshot: the one that the checkout holds.
             opened: when files were opened. It counts for those whose access times are not watched.
         """

@@ -11,14 +11,14 @@ from codeconvoy.workers.toolchains.programs import SYSTEM, matching
 from codeconvoy.workers.toolchains.toolchains import Toolchains
 
 LIBRARY_INSIDE = "/codeconvoy"
-"""Where the reporter of tests is."""
+"""The directory of the test reporter inside a sandbox."""
 _INSIDE = {
     places.SHARED_MEMORY: "/dev/shm",
     places.TEMPORARY: "/tmp",
     places.HOME: "/home/agent",
     places.CHECKOUT: "/checkout",
 }
-"""Where the writable directories are, as the command sees them."""
+"""The paths of the writable directories inside a sandbox."""
 ACCOUNTS: Mapping[str, str] = {
     "passwd": f"agent:x:{places.NOBODY}:{places.NOBODY}:agent:/home/agent:/bin/sh\n",
     "group": f"agent:x:{places.NOBODY}:\n",
@@ -40,9 +40,9 @@ _SYSTEM_FILES = (
     ),
     *("java", "java*jdk*", "maven/m2.conf", "maven/logging", "maven/toolchains.xml", "m2.conf"),
 )
-"""What programs need of /etc. Maven's settings.xml is not among them: it may hold passwords."""
+"""The files of /etc that programs need. Maven's settings.xml is left out: it may hold passwords."""
 _OFFLINE = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_offline": "true"}
-"""Without these, the tools fail on a request although their caches have everything."""
+"""Variables without which the tools fail on a request, although their caches have everything."""
 
 
 def inside(directory: str, stage: str) -> str:
@@ -54,7 +54,7 @@ def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str])
     """Return the whole environment of a command. Of the worker's it has only what the toolchains pass on.
 
     Args:
-        stage: `STAGE`, or without a sandbox the directory that stands for it.
+        stage: `STAGE`, or without a sandbox the directory that replaces it.
         toolchains: the user's tools.
         given: the variables of this command.
     """

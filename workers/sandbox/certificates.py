@@ -51,7 +51,7 @@ class Certificates:
 
     @cached_property
     def as_client(self) -> ssl.SSLContext:
-        """For the worker's own connections to mirrors."""
+        """The TLS context of the worker's own connections to mirrors."""
         return ssl.create_default_context(cadata=b"\n".join(self._trusted).decode())
 
     def bundle(self) -> bytes:

@@ -17,7 +17,7 @@ import psutil
 _PREFIX = "codeconvoy-"
 _REMOVE_SECONDS = 5.0
 _Settings = tuple[tuple[str, int, bool], ...]
-"""File, value, and whether the limit stands or falls with it."""
+"""Each setting's file and value, and whether the limit depends on it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class ControlGroup:
     """A group that was made for one command."""
 
     limits: tuple[str, ...]
-    """What it limits: `memory`, `processes` or both."""
+    """The limited resources: `memory`, `processes` or both."""
     path: Path
 
     @property
@@ -59,7 +59,7 @@ def create(memory_bytes: int, processes: int, proc: Path = Path("/proc/self")) -
     Args:
         memory_bytes: of all processes together.
         processes: threads count, as the kernel counts them.
-        proc: where it says which groups and mounts this process has.
+        proc: the directory that lists this process's groups and mounts.
     """
     found = homes(_read(proc / "cgroup"), _read(proc / "mountinfo"))
     name = f"{_PREFIX}{os.getpid()}-{secrets.token_hex(4)}"
@@ -84,7 +84,7 @@ def create(memory_bytes: int, processes: int, proc: Path = Path("/proc/self")) -
 
 
 def homes(cgroup: str, mountinfo: str) -> Mapping[str, Path]:
-    """The directory of this process's own group, by controller; "" stands for version 2.
+    """Return the directory of this process's own group for each controller. The key "" means version 2.
 
     Args:
         cgroup: the text of /proc/self/cgroup: `4:memory:/a/b`, and `0::/a/b` for version 2.
@@ -123,7 +123,7 @@ def _make(home: Path, name: str, limits: Mapping[str, _Settings]) -> ControlGrou
 
 
 def _set(path: Path, settings: _Settings) -> bool:
-    """True where every setting took that the limit stands or falls with."""
+    """Write the settings. Return whether all that the limit depends on have succeeded."""
     held = True
     for name, value, needed in settings:
         try:

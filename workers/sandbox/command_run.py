@@ -25,7 +25,7 @@ from codeconvoy.workers.sandbox.services import SandboxServices
 from codeconvoy.workers.sandbox.session import Session
 
 MAX_REPORT_BYTES = 1024**2
-"""Of all reports of tests: some 50,000 runs."""
+"""Limit on the total size of the test reports: about 50,000 runs."""
 MAX_EXCERPT_BYTES = 256 * 1024
 _REPORT = "report"
 _SIGNALLED = 128
@@ -43,11 +43,11 @@ class CommandOutcome:
     sandbox: str
     """`bubblewrap`, `unsandboxed` or `none` (not executed)."""
     unset_limits: tuple[str, ...] = ()
-    """Those that nothing holds: `files`, `memory`, `processes`."""
+    """The limits that could not be enforced: `files`, `memory`, `processes`."""
     tests_passed: int = 0
-    """As unittest and pytest have reported; 0 also if none of them ran."""
+    """The number that unittest and pytest have reported; also 0 if neither ran."""
     junit: JunitReport | None = None
-    """What the command's JUnit reports hold; None if none were expected, or it has timed out."""
+    """The contents of the command's JUnit reports; None if none were expected, or it has timed out."""
     excerpt: str = ""
     """The start and the end of a failed command's output, in which its cause is searched."""
     is_overruled: bool = False
@@ -72,7 +72,7 @@ async def run(
     junit: str = "",
     services: Services | None = None,
 ) -> CommandOutcome:
-    """Run a command in a checkout that nobody else sees. Cancelling kills all of its processes.
+    """Run a command in a private checkout. Cancelling kills all of its processes.
 
     Args:
         command: arguments, or a line for /bin/sh.
@@ -181,7 +181,7 @@ class _Report:
         }
 
     def read(self) -> TestReport:
-        """What was reported until now."""
+        """Return the counts that were reported so far."""
         try:
             return read_report(os.read(self._pipe, MAX_REPORT_BYTES).decode(errors="replace"))
         except BlockingIOError:  # nothing was written

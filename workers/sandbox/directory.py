@@ -67,7 +67,7 @@ class Directory:
         self.remove_empty_folders(path)
 
     def write(self, path: str, content: bytes, *, mode: Mode = Mode.FILE) -> None:
-        """Write a file. One that is there is replaced, at once.
+        """Write a file. An existing one is replaced atomically.
 
         Raises:
             OSError: a part of the path is no directory, or the disk is full.
@@ -92,7 +92,7 @@ class Directory:
     def write_all(
         self, files: Mapping[str, Entry], contents: ContentFile, now_ns: int
     ) -> dict[str, os.stat_result]:
-        """Write files that are not there yet. They look as if that was a while ago, and nobody had read them.
+        """Write new files, with times that mark them as old and unread.
 
         Args:
             files: what each shall hold.
@@ -100,10 +100,10 @@ class Directory:
             now_ns: the time, in nanoseconds.
 
         Returns:
-            What the file system tells of them.
+            The status of each file.
 
         Raises:
-            OSError: one is there, a part of a path is no directory, or the disk is full.
+            OSError: one exists, a part of a path is no directory, or the disk is full.
         """
         written: dict[str, os.stat_result] = {}
         by_folder: dict[str, list[tuple[str, Entry]]] = {}
@@ -121,7 +121,7 @@ class Directory:
         return written
 
     def _create(self, folder: int, name: str, entry: Entry, contents: ContentFile) -> None:
-        """Write a file or symlink that is not there yet."""
+        """Write a new file or symlink."""
         if entry.mode is Mode.SYMLINK:
             os.symlink(contents.read(entry.blob), os.fsencode(name), dir_fd=folder)
             return
@@ -133,7 +133,7 @@ class Directory:
             os.close(descriptor)
 
     def make_folder(self, path: str) -> None:
-        """Make sure that there is a directory, in place of whatever else is there."""
+        """Make sure that a directory exists, replacing anything else at its path."""
         while (found := self.obstacle(f"{path}/.")) is not None and found != f"{path}/.":
             parent, _, name = found.rpartition("/")
             with self.folder(parent) as folder:
@@ -142,7 +142,7 @@ class Directory:
             return
 
     def obstacle(self, path: str) -> str | None:
-        """What is in the way of a new file: something at the path, or a part of it that is no directory."""
+        """Return the obstacle to a new file: the path if it exists, or a part of it that is no directory."""
         parts = path.split("/")
         for end in range(1, len(parts) + 1):
             with self.folder("/".join(parts[: end - 1])) as folder:
@@ -180,7 +180,7 @@ class Directory:
 
 
 def give(path: str | Path, owner: os.stat_result, folder: int | None = None) -> None:
-    """Give a new file to the owner of another one: a sandbox of root runs as nobody."""
+    """Give a new file to the owner of another one, because root's sandboxes run as the user `nobody`."""
     if owner.st_uid != os.geteuid():
         os.chown(path, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)
 
@@ -204,7 +204,7 @@ def open_folder(name: str, parent: int) -> int:
 
 
 def read_at(folder: int, name: str, limit: int) -> bytes | None:
-    """As `Directory.read`, of a file in an open directory.
+    """Read a file in an open directory, as `Directory.read` does.
 
     Raises:
         OSError: it has just gone.

@@ -22,7 +22,7 @@ from codeconvoy.workers.toolchains.toolchains import CERTIFICATE_VARIABLES
 MAX_HEADER_BYTES = 16 * 1024
 _HERE = "127.0.0.1"
 _SOCKET_PORT, _PROXY_PORT = 61001, 61002
-"""Above the ports that the kernel gives to clients."""
+"""Fixed ports above the kernel's range of ephemeral ports."""
 _FROM_CACHES = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_prefer_offline": "true"}
 """If downloads are off, the tools must still work with what `prepare` has left."""
 

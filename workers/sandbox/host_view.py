@@ -28,7 +28,7 @@ _OWN = ("/etc", "/dev", "/proc", "/checkout", "/codeconvoy", "/home/agent")
 
 @dataclass(frozen=True, slots=True)
 class HostView:
-    """The part of the host that one command sees, besides the system's directories."""
+    """The part of the host that one command sees, in addition to the system's directories."""
 
     read_only: Sequence[str]
     hidden: Sequence[str]

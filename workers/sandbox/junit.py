@@ -46,7 +46,7 @@ class ReportedTest:
 
     @property
     def is_module(self) -> bool:
-        """Whether the case stands for a whole file or package, as it does if that can't be loaded."""
+        """Whether the case represents a whole file or package, as it does if that can't be loaded."""
         match self.tool:
             case "pytest":
                 return not self.group

@@ -16,7 +16,7 @@ MAX_BYTES = 256 * 1024**2
 """The size of all reports of one run."""
 MAX_FILE_BYTES = 64 * 1024**2
 _MAX_LEVELS = 32
-"""Levels of folders that `**` stands for."""
+"""Levels of folders that `**` matches."""
 
 
 class JunitFiles:

@@ -1,32 +1,32 @@
-"""What programs in a sandbox may use."""
+"""Defines the resource limits of a sandbox."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What the programs of a sandbox may use."""
+    """The resource limits of the programs in a sandbox."""
 
     wall_seconds: float = 120.0
-    """From the start of a program to its end."""
+    """Elapsed time from the start of a program to its end."""
     cpu_seconds: int = 120
-    """Of each process."""
+    """CPU time of each process."""
     memory_bytes: int = 1024**3
-    """Of all processes, and of all files that they write, together."""
+    """Total memory of all processes, including the files that they write."""
     disk_bytes: int = 1024**3
-    """Of all files, the checkout included."""
+    """Total size of all files, including the checkout."""
     processes: int = 64
-    """At once, threads counted."""
+    """Number of concurrent processes and threads."""
     files: int = 50_000
     """Directories and the checkout included."""
     file_bytes: int = 64 * 1024**2
-    """Of each file."""
+    """Size of each file."""
     descriptors: int = 1024
-    """Of each process: pipes and sockets hold memory."""
+    """Open descriptors of each process. Pipes and sockets hold memory."""
     output_bytes: int = 16 * 1024
     """Kept of the end of what a program reports."""
     tick_seconds: float = 0.02
-    """Between two looks at limits that the kernel does not enforce here."""
+    """Interval between checks of the limits that the kernel does not enforce here."""
 
 
 FOR_CHECKOUTS = Limits(
@@ -37,7 +37,7 @@ FOR_CHECKOUTS = Limits(
     file_bytes=4 * 1024**3,
     descriptors=16_384,
 )
-"""Of coding agents, and of the tests and checks that they run too: compilers and browsers need as much."""
+"""The limits of coding agents, tests and checks. Compilers and browsers need this much."""
 FOR_PREPARE = Limits(
     wall_seconds=1800,
     cpu_seconds=4 * 3600,

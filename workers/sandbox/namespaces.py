@@ -16,11 +16,12 @@ from codeconvoy.workers.sandbox.launcher.child import counts_processes_by_namesp
 from codeconvoy.workers.sandbox.launcher.plan import NOBODY, SOCKETS, write_setting
 
 OPEN_SECONDS = 60.0
-"""For the opener to answer: on a busy machine a process may wait for its turn."""
+"""Timeout for the opener's response. On a busy machine a process may wait long to be scheduled."""
 _DESCRIPTORS = 4 + SOCKETS
 _REMEDY = "See docs/design/security.md"
 IMPORT_LAUNCHER = "import sys; sys.path.append(sys.argv.pop(1)); from launcher import "
-"""A module, since a script is compiled anew in each run; without the package, which is slow to import."""
+"""Imports the launcher as a module, since a script is compiled in each run, and without the package, which is
+slow to import."""
 _START_OPENER = f"{IMPORT_LAUNCHER}opener; opener.main(sys.argv)"
 _START_LAYER = f"{IMPORT_LAUNCHER}layer; layer.main(sys.argv)"
 
@@ -32,13 +33,13 @@ class Namespaces:
     """Descriptors. What they name is gone, files included, when the last process has closed them."""
 
     spaces: tuple[int, ...]
-    """Of the user, mount and network namespace."""
+    """Descriptors of the user, mount and network namespaces."""
     root: int
-    """Of the directory that holds all files."""
+    """Descriptor of the directory that holds all files."""
     listeners: list[socket.socket]
     """Sockets of the sandbox's network that are not bound yet."""
     counts_processes: bool
-    """True if the kernel limits the processes in there, whoever the worker is."""
+    """The kernel limits the number of processes in these namespaces, whichever user runs the worker."""
 
     def add_layers(self, directories: Sequence[Path], renames: bool) -> bool:
         """Put directories of the host beneath all files. Returns False if this kernel can't."""
@@ -68,7 +69,7 @@ class Namespaces:
 
 
 async def open_namespaces(disk_bytes: int, files: int) -> Namespaces:
-    """Make namespaces that nobody else is in. Not to be cancelled.
+    """Create new namespaces. Do not cancel this call.
 
     Args:
         disk_bytes: of all files together.
@@ -121,10 +122,11 @@ def _answer(opener: socket.socket, pid: int) -> Namespaces | None:
 
 
 def map_ids(pid: int) -> bool:
-    """Map the ids of a process's user namespace: all of ours, or if that is impossible, our own to nobody.
+    """Map the ids of a process's user namespace: all of ours, or if that is impossible, our own to the user
+    `nobody`.
 
     Returns:
-        True if the process can become somebody else than root of the host.
+        True if the process can become a user other than the host's root.
     """
     all_mapped = True
     for kind, own in (("uid", os.geteuid()), ("gid", os.getegid())):

@@ -16,7 +16,7 @@ from inotify_simple import INotify, flags
 
 _WATCHED = flags.OPEN | flags.ONLYDIR | flags.DONT_FOLLOW
 _PAUSE_SECONDS = 0.01
-"""Between two reads of the queue, so that a search does not wake the thread for each file."""
+"""Pause between reads of the queue, so that a search does not wake the thread for each file."""
 
 
 @cache

@@ -9,7 +9,7 @@ from codeconvoy.workers.toolchains.toolchains import SYSTEM_ONLY, Toolchains
 
 @dataclass(frozen=True, slots=True)
 class SandboxPolicy:
-    """What the programs in a sandbox may see and reach."""
+    """The files and network addresses that the programs in a sandbox may access."""
 
     toolchains: Toolchains = SYSTEM_ONLY
     """The user's tools."""

@@ -15,7 +15,7 @@ _ACCESSED, _MODIFIED = 1_000_000_000, 1_000_000_001
 
 
 def _plant(path: Path) -> bool:
-    """Create a blank file. Returns False if something is there already."""
+    """Create a blank file. Returns False if the path exists."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("x") as file:

@@ -1,4 +1,4 @@
-"""A place of its own for programs that nobody trusts: agents, and the tests that they write.
+"""Isolates untrusted programs: agents, and the tests that they write.
 
 A program in a sandbox sees a checkout, a home directory, the system's programs and the user's
 toolchains. It has no privileges, an environment of its own, and a network with nothing but itself and what
@@ -91,7 +91,7 @@ Stdio = tuple[int, int, int]
 
 @dataclass(frozen=True, slots=True)
 class _Command:
-    """What the launcher starts. See `Sandbox.start`, and `LaunchPlan` for the directories."""
+    """A command for the launcher. See `Sandbox.start`, and `LaunchPlan` for the directories."""
 
     argv: Sequence[str]
     environment: Mapping[str, str]
@@ -211,7 +211,7 @@ class Sandbox:
 
         Args:
             argv: the program, looked up in the environment's PATH, and its arguments.
-            environment: what the program finds besides the variables of every sandbox.
+            environment: variables in addition to those of every sandbox.
             read_only: directories and files of the host that the program may read, at their own paths.
             stderr: where it goes: by default to `Session.errors`.
             directory: the folder of the checkout that the program starts in; empty: the top.

@@ -66,7 +66,7 @@ def remove_tree(path: Path) -> None:
 
 
 def discard_tree(path: Path) -> None:
-    """Remove a directory if it exists. It is renamed first, so that nobody takes a rest for the whole."""
+    """Remove a directory if it exists. It is renamed first, so that a partly removed one is never used."""
     with suppress(FileNotFoundError):
         remove_tree(path.rename(path.with_name(f"{_PREFIX}-{secrets.token_hex(8)}")))
 

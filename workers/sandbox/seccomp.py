@@ -97,7 +97,7 @@ _TIOCSTI, _TIOCLINUX = 0x5412, 0x541C
 _UNIX, _INET, _INET6, _NETLINK = 1, 2, 10, 16
 _STREAM, _DATAGRAM = 1, 2
 _PROTOCOLS = (0, 1, 6, 17, 58)
-"""Of internet sockets: the type's own, ICMP, TCP, UDP, ICMPv6."""
+"""The allowed protocols of internet sockets: the type's default, ICMP, TCP, UDP, ICMPv6."""
 
 _LOAD, _EQUAL, _GREATER, _ANY_BIT, _AND, _RETURN = 0x20, 0x15, 0x25, 0x45, 0x54, 0x06
 _ALLOW, _KILL, _ERROR = 0x7FFF0000, 0x80000000, 0x00050000

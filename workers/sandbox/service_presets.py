@@ -12,7 +12,7 @@ from codeconvoy.schemas.services import Services, ServiceSpec
 
 MAX_SERVICES = 8
 MAX_SERVICE_CHARS = 8_000
-"""Of one service's commands and variables together. Each task of a job carries them."""
+"""Limit on the total length of one service's commands and variables. Each task of a job carries them."""
 NAME = re.compile(r"[A-Za-z][\w-]{0,62}", re.ASCII)
 VARIABLE = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 OWN_VARIABLES = ("HOME", "PATH", "TMPDIR")
@@ -44,7 +44,7 @@ printf '%%s\\n' %(setup)s |
 exec "$bin/postgres" -D "$data" -h 127.0.0.1 -p %(port)d -k /tmp -F -c full_page_writes=off \\
   -c max_wal_size=128MB -c shared_buffers=32MB
 """
-"""Its files are in memory already, hence the small log and buffers."""
+"""Starts PostgreSQL. Its files are in memory already, hence the small log and buffers."""
 _POSTGRES_READY = f'{_FIND_POSTGRES}"$bin/pg_isready" -q -h 127.0.0.1 -p %(port)d 2>/dev/null'
 _REDIS = """\
 server=$(command -v redis-server || command -v valkey-server || ls %(wheel)s/*/valkey-server) ||

@@ -11,14 +11,15 @@ import psutil
 from codeconvoy.workers.sandbox.launcher.usage import descendants
 
 MAX_LINE_BYTES = 32 * 1024**2
-"""Of a line that `Session.lines` gives. Longer ones are cut."""
+"""`Session.lines` cuts longer lines to this length."""
 START_SECONDS = 60.0
-"""For the launcher to start the program: on a busy machine a process may wait for its turn."""
+"""Timeout for the launcher to start the program. On a busy machine a process may wait long to be
+scheduled."""
 _END_SECONDS = 15.0
-"""For the launcher to exit after SIGTERM."""
+"""Timeout for the launcher to exit after SIGTERM."""
 _CHUNK = 64 * 1024
 _INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGTERM: signal.SIGUSR1}
-"""What the launcher gets for what the program shall get."""
+"""Maps a signal for the program to the signal that is sent to the launcher."""
 
 
 class PipeEnd:
@@ -59,7 +60,7 @@ class Session:
         """
         self._process, self._output, self._keep = process, output, keep
         self.unset_limits: tuple[str, ...] = ()
-        """Those that nothing holds: `files`, `memory`, `processes`."""
+        """The limits that could not be enforced: `files`, `memory`, `processes`."""
         self.timed_out = False
         self._errors = bytearray()
         self._reading = asyncio.create_task(self._read_errors())
@@ -98,12 +99,12 @@ class Session:
                 await self._process.stdin.drain()
 
     def close_stdin(self) -> None:
-        """Tell the program that nothing more is written."""
+        """Close the program's standard input."""
         if self._process.stdin is not None:
             self._process.stdin.close()
 
     async def chunks(self) -> AsyncGenerator[bytes, None]:
-        """The program's stdout as it comes. The program waits for whoever doesn't read."""
+        """Yield the program's stdout as it arrives. The program blocks if it is not read."""
         while chunk := await self._output.reader.read(_CHUNK):
             yield chunk
 
@@ -143,7 +144,7 @@ class Session:
     async def wait(self) -> int:
         """Wait until the program has ended. Returns its exit status, or 128 + N if signal N ended it.
 
-        Read `lines` before: a program whose output nobody reads stands still.
+        Read `lines` first: a program blocks if its output is not read.
         """
         await self._process.wait()
         return await self._finish()

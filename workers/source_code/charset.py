@@ -2,7 +2,7 @@
 
 Tried in order: a byte order mark, what the file declares (as Python, XML, HTML, CSS, TeX, gettext, Emacs and
 Vim write it), UTF-8, and what `chardet` makes of the bytes. A byte that no encoding explains stays that byte:
-in the text a mark and its two hex digits stand for it.
+in the text a mark and its two hex digits represent it.
 """
 
 import codecs
@@ -43,8 +43,8 @@ _WIDER: Mapping[str, tuple[str, ...]] = {
     "big5": ("cp950", "big5hkscs"),
     "big5hkscs": ("cp950", "big5hkscs"),
 }
-"""What is tried for a name: files often hold more than the encoding of that name. And less than a detected
-one: as long as Latin-1 explains all bytes, nothing says that the file could hold a “ or €."""
+"""The encodings to try for each name. Files often use a superset of the declared encoding, and a subset of
+the detected one: if Latin-1 decodes all bytes, there is no evidence that the file can hold a “ or €."""
 _ASIAN = frozenset({"cp932", "cp949", "big5hkscs", "euc_jis_2004", "gb18030"})
 _WESTERN = "cp1252"
 _KNOWN = frozenset(
@@ -52,10 +52,12 @@ _KNOWN = frozenset(
     | {"cp437", "cp850", "cp852", "cp866", "cp874", "koi8-r", "koi8-u"}
     | {"iso8859-2", "iso8859-5", "iso8859-7", "iso8859-15"}
 )
-"""What is looked for: with everything that `chardet` knows, short texts are found in rare ones."""
+"""The candidates for detection. With all of `chardet`'s encodings, short texts would be taken for rare
+ones."""
 _MAX_SAMPLE = 16 * 1024
 _MIN_BYTES = 3
-"""With fewer different bytes beyond ASCII no language is told apart: mostly it is a Western é or so."""
+"""With fewer distinct non-ASCII bytes no language can be detected. Mostly it is a Western letter such as
+é."""
 _OTHER_SCRIPT = re.compile("[\u0370-\u0e7f]+")
 _MIXED = re.compile("[A-Za-z][\u0370-\u0e7f]|[\u0370-\u0e7f][A-Za-z]")
 _IN_A_WORD = re.compile("[A-Za-z][^\\x00-\\x7f\u2019][A-Za-z]")
@@ -88,7 +90,7 @@ class Charset:
     bom: bytes = b""
     """The byte order mark that the file begins with."""
     mark: str = ""
-    """Stands, with two hex digits, for a byte that is no text; empty: the file has none."""
+    """The character that, with two hex digits, represents an undecodable byte; empty if the file has none."""
 
     @property
     def name(self) -> str:
@@ -241,7 +243,7 @@ def _detected(content: bytes) -> str:
 
 
 def _sample(content: bytes) -> bytes:
-    """The different lines that say something of the encoding, up to `_MAX_SAMPLE`."""
+    """Return the distinct lines that are evidence of the encoding, up to `_MAX_SAMPLE`."""
     size, sample = 0, list[bytes]()
     for line in dict.fromkeys(line for line in content.split(b"\n") if not line.isascii()):
         if size + len(line) > _MAX_SAMPLE:
@@ -260,7 +262,7 @@ def _is_misread(text: str) -> bool:
 
 
 def _is_typographic(text: str) -> bool:
-    """Whether all that is not ASCII are signs such as “, – or ©, and none stands within a word."""
+    """Return whether all non-ASCII characters are signs such as “, – or ©, and none is inside a word."""
     return not any(char.isalpha() for char in text if char > "\x7f") and not _IN_A_WORD.search(text)
 
 

@@ -1,7 +1,7 @@
 """The names that a Python file defines, and those that an edit drops.
 
 A definition is a function, a class, a method of a class, or a name that the module assigns. Names with a
-leading underscore are a module's own affair. Other languages are let through.
+leading underscore are private, and ignored. Other languages are not checked.
 """
 
 import ast
@@ -36,7 +36,7 @@ _BLANKED = (
 
 @dataclass(slots=True)
 class _Names:
-    """What is found in one file."""
+    """The names found in one file."""
 
     definitions: dict[str, bool] = field(default_factory=dict)
     """Public ones, a method as Class.method, in the order of the file; True: it is a mere assignment."""
@@ -45,7 +45,7 @@ class _Names:
     stored: set[str] = field(default_factory=set)
     """All names that are assigned anywhere."""
     star: bool = False
-    """`from x import *`: nobody knows what is bound."""
+    """The file has `from x import *`, so it may bind any name."""
 
 
 def dropped(before: Mapping[str, bytes | None], after: Mapping[str, bytes | None]) -> Mapping[str, list[str]]:
@@ -77,7 +77,7 @@ def dropped(before: Mapping[str, bytes | None], after: Mapping[str, bytes | None
 
 
 def mentioned(name: str, path: str, texts: Sequence[str]) -> bool:
-    """Whether a text speaks of the definition, of its whole file, or of definitions that shall go."""
+    """Return whether a text mentions the definition or its file, or asks to remove definitions."""
     last = name.rpartition(".")[2]
     file = path.rpartition("/")[2]
     words = "|".join(re.escape(word) for word in (last, file))

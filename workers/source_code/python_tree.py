@@ -5,7 +5,7 @@ import threading
 import warnings
 
 NOT_PYTHON = (SyntaxError, ValueError, RecursionError, MemoryError)
-"""What `python_tree` raises for what is no Python, has null bytes, or is nested too deeply."""
+"""The errors that `python_tree` raises for invalid Python, null bytes, or too deep nesting."""
 
 _ONE_AT_A_TIME = threading.Lock()
 """CPython counts the depth of a tree under construction once for the whole process (gh-106905): two

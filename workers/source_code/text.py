@@ -14,9 +14,9 @@ from codeconvoy.workers.source_code.charset import UTF_8, Charset, charset_of, d
 
 _LINE_END = re.compile(r"\r*\n")
 _HEAD_LINES = 5
-"""In which an encoding is declared."""
+"""Number of leading lines in which an encoding may be declared."""
 UNENDED = "\\ No newline at end of file"
-"""What a diff has behind a last line without an end, and models repeat."""
+"""The line that a diff adds after a last line without a newline. Models repeat it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,8 @@ class Text:
     """A file as lines. `encode(text, [])` gives back the very bytes it was made of."""
 
     lines: tuple[str, ...]
-    """Without their ends. git's lines: only a newline ends one, or a lone "\\r" where there is no newline."""
+    """The lines without their endings. As in git, only a newline ends one; a lone "\\r" does if there is no
+    newline."""
     ends: tuple[str, ...]
     """The end of each line; only the last one's may be empty."""
     raws: tuple[bytes, ...]
@@ -35,7 +36,7 @@ class Text:
 
     @property
     def shown(self) -> str:
-        """What a model is shown: every line ends with a newline."""
+        """The text as a model sees it: every line ends with a newline."""
         return "".join(f"{line}\n" for line in self.lines)
 
     @property

@@ -70,7 +70,7 @@ class Loaded:
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """What one batch changes in one partition."""
+    """The changes of one batch to one partition."""
 
     partition: int
     expected: int
@@ -82,7 +82,7 @@ class Write:
 
 
 class StateStore(Protocol):
-    """Where a fold engine keeps its states."""
+    """Stores the states of a fold engine."""
 
     async def take(self, partition: int, owner: str) -> int:
         """Make `owner` the owner of the partition, and answer its offset M (0: no state)."""
@@ -198,16 +198,16 @@ class RedisStore(StateStore):
             await self._redis.delete(self.key(partition))
 
     async def switch(self, partition: int, *, keep_owner: bool) -> int | None:
-        """Put the shadow in the place of the hash if both stand at the same M; else the M to reach. The
-        owner of the hash may keep it only where both are equal: it goes on from what it has in memory."""
+        """Replace the hash with the shadow if both have the same offset; otherwise return the offset to
+        reach. Keep the owner only if both are equal, because it continues from its states in memory."""
         keys = [self.key(partition), self.key(partition, shadow=True)]
         with reached():
             answer = await self._switch(keys=keys, args=[int(keep_owner)])
         return int(answer) if answer else None
 
     async def put(self, partition: int) -> bool:
-        """Put the shadow in the place of the hash, unless that is live by now and ahead: readers never see
-        an older state. Whoever folds there finds that it is not its own any more, and starts anew."""
+        """Replace the hash with the shadow, unless the hash is live and ahead: readers never see an older
+        state. The engine that folds the partition notices that it has lost it, and reloads it."""
         keys = [self.key(partition), self.key(partition, shadow=True)]
         with reached():
             return bool(await self._put(keys=keys, args=[]))

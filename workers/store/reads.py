@@ -23,7 +23,7 @@ MAX_FIELDS = 5_000
 """Fields of one HMGET, unless one read asks for more."""
 
 Values = Sequence[bytes | None]
-"""Of fields, None where one is not there."""
+"""The values of some fields, with None for a missing one."""
 
 
 def field_bytes(name: str) -> bytes:
@@ -55,12 +55,12 @@ def in_parts(read: ReadFields) -> ReadFields:
 
 
 class _Answer:
-    """To one question, which may be about several hashes."""
+    """The pending response to one request, which may cover several hashes."""
 
     __slots__ = ("future", "left", "parts")
 
     def __init__(self, size: int, left: int) -> None:
-        """In so many parts, of which so many are not empty."""
+        """The response has `size` parts, of which `left` are not empty."""
         self.future: asyncio.Future[Sequence[Values]] = asyncio.get_running_loop().create_future()
         self.parts: list[Values] = [()] * size
         self.left = left
@@ -137,7 +137,7 @@ class BatchedReads:
 
 
 def _groups(asked: Sequence[_Asked]) -> list[list[_Asked]]:
-    """What goes into one HMGET each."""
+    """Group the requests, one group for each HMGET."""
     groups: list[list[_Asked]] = []
     latest: dict[str, tuple[list[_Asked], int]] = {}
     for one in asked:

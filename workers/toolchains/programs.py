@@ -30,7 +30,8 @@ _FOLDERS_BY_MARKER: Mapping[str, tuple[str, ...]] = {
     "bin/cmake": ("share/cmake*",),
     "pyvenv.cfg": ("pyvenv.cfg",),
 }
-"""What an installation needs besides `bin` and its libraries, by a file that identifies its kind."""
+"""The folders that an installation needs in addition to `bin` and its libraries, by a file that identifies
+its kind."""
 _HIDDEN = (
     *(".env", ".env.*", ".netrc", ".npmrc", ".pypirc", ".git-credentials", "credentials", "credentials.*"),
     *("config.toml", "pip.conf", "etc/npmrc", "conf/settings.xml", "*.key", "id_rsa", "id_ed25519"),
@@ -79,7 +80,8 @@ def directories_of(prefix: Path) -> tuple[Path, ...]:
 
 
 def installation_of(program: Path) -> tuple[Path, ...]:
-    """Return the package or the parts of the prefix that a program belongs to; nothing if it stands alone."""
+    """Return the package or the parts of the prefix that a program belongs to; nothing for a standalone
+    program."""
     if package := next(filter(_is_package, program.parents), None):
         return (package,)
     folder = program.parent

@@ -30,9 +30,9 @@ class SharedFile:
     """A file as it was when the worker started."""
 
     source: str
-    """Its path on the worker's machine."""
+    """The file's path on the worker's machine."""
     name: str
-    """Its path in every checkout. If empty, only checkouts of the clone that holds the file get it."""
+    """The file's path in every checkout. If empty, only checkouts of the clone that holds the file get it."""
     content: bytes = field(repr=False)
     mode: Mode = Mode.FILE
 

@@ -38,7 +38,7 @@ CERTIFICATE_VARIABLES = (
 """Each names a file of certificate authorities."""
 _LAST_ON_PATH = ("/usr/local/bin", "/usr/bin", "/bin", str(Path(sys.executable).parent))
 _INSTALLED_IN_HOME = (".local/bin", ".cargo/bin", "go/bin")
-"""Where pip, Cargo and Go put the programs that `prepare` installs."""
+"""The directories in which pip, Cargo and Go put the programs that `prepare` installs."""
 _PREFIX_VARIABLES = ("JAVA_HOME", "MAVEN_HOME", "M2_HOME", "GRADLE_HOME", "GOROOT", "CONDA_PREFIX")
 _PLAIN_VARIABLES = (
     *("LANG", "LC_ALL", "TZ", "CC", "CXX", "CFLAGS", "CXXFLAGS", "CPPFLAGS", "LDFLAGS", "RUSTFLAGS"),
@@ -72,7 +72,7 @@ class Toolchains:
     project: str = ""
     """The user's clone of the repository that a sandbox works on, if it is on this machine."""
     problems: tuple[str, ...] = ()
-    """What had to be left out, each with its remedy."""
+    """The tools and settings that had to be left out, each with its remedy."""
     shared_files: tuple[SharedFile, ...] = ()
     """Ignored files that are copied into checkouts."""
 

@@ -24,7 +24,7 @@ _MAX_WORDS = 500
 
 
 class EditedFile(NamedTuple):
-    """Both versions of a file; None: there is no such file."""
+    """Both versions of a file. A version is None if the file does not exist in it."""
 
     path: str
     before: bytes | None
@@ -40,7 +40,7 @@ class Versions(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TestDiff:
-    """What a change does to the existing tests."""
+    """The effect of a change on the existing tests."""
 
     __test__ = False
     deleted: Sequence[SourceTest]
@@ -137,7 +137,7 @@ _KEYS: Sequence[Callable[[SourceTest], Hashable]] = (
     lambda test: test.code,
     lambda test: test.name or basename(test.path),
 )
-"""What two versions of a test may have in common, the best evidence first."""
+"""The keys by which two versions of a test are matched, the best evidence first."""
 
 
 def _pair(old: list[SourceTest], new: list[SourceTest]) -> tuple[list[SourceTest], list[Versions]]:

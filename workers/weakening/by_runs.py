@@ -12,7 +12,7 @@ from codeconvoy.workers.weakening.by_diff import TestDiff, Versions
 from codeconvoy.workers.weakening.source_tests import SourceTest
 
 _PARAMETERS = re.compile(r"(?<=\w)[\[(].*|(?<=^Test)(\w*)/.*", re.DOTALL)
-"""What pytest, JUnit and Go append to the name of a test for each of its cases."""
+"""Matches the suffix that pytest, JUnit and Go append to a test's name for each of its cases."""
 _PLACEHOLDER = re.compile(r"%[a-z#]|\$\{.*?\}|\$[\w.]+")
 """The parts of a title that `it.each` and template strings fill in."""
 

@@ -49,7 +49,7 @@ _MAKE_REFERENCE = re.compile(r"\$[({](?:call )?([\w.]+)(?:,[^$()]*)?[)}]")
 
 @dataclass(slots=True)
 class CheckParts:
-    """What a check runs in one version of a repository."""
+    """The parts of a check in one version of a repository."""
 
     read: Read
     texts: dict[str, str] = field(default_factory=dict)

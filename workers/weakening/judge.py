@@ -11,14 +11,14 @@ from codeconvoy.workers.weakening.check_parts import Read
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """What the files of a change show."""
+    """The findings that follow from the files of a change."""
 
     tests: TestDiff
     check: Sequence[CheckFinding]
 
     @property
     def findings(self) -> list[CheckFinding]:
-        """Those about the tests, and those about the check."""
+        """The findings about the tests, and those about the check."""
         return [*self.tests.findings, *self.check]
 
 

@@ -21,7 +21,7 @@ API = "https://api.anthropic.com"
 
 
 class AnthropicProvider(Provider):
-    """Calls a server that speaks the Messages API."""
+    """Calls a server that implements the Messages API."""
 
     name = "anthropic"
 

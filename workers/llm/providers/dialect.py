@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 import msgspec
 
 MAX_TEXT_CHARS = 4_000
-"""Of an error, that are searched."""
+"""Number of characters of an error that are searched."""
 MAX_DEPTH = 6
 _TEXTS = (
     "error",
@@ -105,7 +105,7 @@ def is_limit_too_high(error: object) -> bool:
 
 
 def explained(error: object) -> str:
-    """Return what an error says, in whichever of the usual shapes."""
+    """Extract the message from an error in any of the usual formats."""
     return "; ".join(_texts(error, 0))[:MAX_TEXT_CHARS]
 
 
@@ -165,7 +165,7 @@ def _field(path: Sequence[str]) -> Iterator[str]:
 
 
 class Dialect(msgspec.Struct, frozen=True, array_like=True):
-    """What a server refused."""
+    """The request features that a server has refused."""
 
     refused: tuple[str, ...] = ()
 
@@ -186,14 +186,14 @@ _OPTIONS: Mapping[str, tuple[tuple[str, ...], Mapping[str, tuple[str, ...]]]] = 
     "stream": ((STREAM, WHOLE), {"true": (STREAM,), "false": (WHOLE,)}),
     "json_schema": (SCHEMAS, {"true": SCHEMAS}),
 }
-"""By option the features that it decides about, and which of them each value leaves in."""
+"""For each option: the features that it controls, and those that each of its values keeps."""
 
 
 def adapted(known: frozenset[str], refused: frozenset[str]) -> frozenset[str]:
     """Return what to leave out of requests after a refusal.
 
-    Unchanged if that would leave out the output limit, or both ways of a reply: then the request fails
-    with what the server says, and an option of the role can decide.
+    Unchanged if that would leave out the output limit, or both ways of a reply: then the request fails with
+    the server's error, and an option of the role can decide.
     """
     if WHOLE in refused:
         known -= {STREAM}  # It was only asked for whole replies to be sure of their end.

@@ -51,9 +51,9 @@ class End(Enum):
     """How the documents of a reply ended."""
 
     WHOLE = "whole"
-    """There was one, which is all."""
+    """The reply was a single document."""
     CLOSED = "closed"
-    """With the API's last event."""
+    """The stream ended with the API's last event."""
     CUT = "cut"
 
 
@@ -63,7 +63,7 @@ class PartialReply:
 
     text: str = ""
     finish_reason: str = ""
-    """As the server wrote it; empty: not yet, or never."""
+    """The finish reason as the server wrote it; empty if it has sent none."""
     is_refusal: bool = False
     calls_tools: bool = False
     usage: tuple[object, object, object] | None = None
@@ -71,7 +71,7 @@ class PartialReply:
     tokens_written: int = 0
     surcharges: Surcharges = NO_SURCHARGES
     streamed_chars: int = 0
-    """Of all output in the events so far, with reasoning and the arguments of tools."""
+    """Length of all output streamed so far, including reasoning and tool arguments."""
 
     def as_reply(self, provider: str, request: Call, stop: Stop, request_id: str = "") -> Reply:
         """Return what has been received as a reply. A usage that is missing or impossible is estimated."""
@@ -96,7 +96,7 @@ class Server:
     """A model API at an address."""
 
     name: str
-    """For errors: the provider, and the address if it is not the vendor's."""
+    """The server's name in errors: the provider, and the address if it is not the vendor's."""
     provider: str
     sdk: ModuleType
     key: str

@@ -1,8 +1,7 @@
 """The finish reasons of model APIs, and which of them mean that a reply is complete.
 
-Only a known reason makes a reply: one that nobody knows may stand for half an edit. Compatible servers
-have reasons of their own; the tables hold those of the well-known ones. Upper case and separators
-don't matter.
+A reply is accepted only with a known reason: an unknown one may mean half an edit. Compatible servers have
+reasons of their own; the tables hold those of the well-known ones. Upper case and separators don't matter.
 """
 
 import re
@@ -12,7 +11,7 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure, Stop
 
 MAX_NAME_CHARS = 60
 Finish = Mapping[str, Stop | None]
-"""By finish reason why a reply ended; None: the server gave up in its middle."""
+"""Maps each finish reason to a `Stop`, or to None if the server aborted the reply."""
 
 
 def _table(*rows: tuple[Stop | None, str]) -> Finish:
@@ -70,7 +69,7 @@ def stop_for(table: Finish, reason: str, server: str) -> Stop:
         server: named in the error.
 
     Raises:
-        CallFailed: the reply is not complete, or nobody knows whether it is.
+        CallFailed: the reply is incomplete, or may be.
     """
     name, known = repr(reason[:MAX_NAME_CHARS]), _plain(reason)
     if stop := table.get(known):

@@ -1,8 +1,8 @@
 """Classifies the HTTP errors of model APIs.
 
-Both SDKs raise errors of the same shape, generated from one template: a status, headers and a
-body. They are told apart here by their attributes, so that one table serves both. A stream can
-fail after its status 200: then the code that the error event names decides.
+Both SDKs raise errors of the same shape, generated from one template: a status, headers and a body. They are
+distinguished here by their attributes, so that one table serves both. A stream can fail after its status 200:
+then the code that the error event names decides.
 """
 
 import asyncio
@@ -58,7 +58,8 @@ _BY_CODE = {
     "internal_server_error": Failure.SERVER,
     "service_unavailable": Failure.OVERLOADED,
 }
-"""What an error in a reply with status 200 stands for. After any other the reply is only not complete."""
+"""The failure for each error code in a reply with status 200. Any other code counts as an incomplete
+reply."""
 
 _QUOTA_CODE = re.compile(
     r"billing_(error|not_active|hard_limit_reached)|insufficient_quota|credit_balance_exhausted|budget_exceeded"
@@ -97,7 +98,7 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
 
 
 def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> CallFailed:
-    """The failure that an error of the connection to a server stands for."""
+    """Convert a connection error to a failure."""
     is_sent = NEVER_SENT.isdisjoint(type(one).__name__ for one in (error, error.__cause__))
     if is_timeout:
         reason = f"{provider}: the connection timed out, or stood still for too long"
@@ -153,7 +154,7 @@ def status_failure(
 
 
 def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: str) -> CallFailed:
-    """Return the failure, or that of the usage limit for which it stands."""
+    """Return the failure, or a usage limit failure if the response indicates one."""
     if failed.failure not in (Failure.RATE_LIMITED, Failure.QUOTA):
         return failed
     seconds = usage_limit_seconds(headers, failed.body, failed.retry_after, time.time())
@@ -206,7 +207,7 @@ def requests_at_once(message: str) -> int | None:
 
 
 def said_failure(provider: str, body: object, key: str) -> CallFailed:
-    """The failure that an error object within a reply stands for."""
+    """Convert an error object inside a reply to a failure."""
     code, message = _said(body)
     failure = _BY_CODE.get(code, Failure.INTERRUPTED)
     if code.isdecimal() and 400 <= int(code) < 600:  # some servers put their status there

@@ -1,4 +1,4 @@
-"""Calls OpenAI's Responses API, or the Chat Completions API that others speak too.
+"""Calls OpenAI's Responses API, or the Chat Completions API that other servers also implement.
 
 The SDK is imported when the first provider is made: it takes most of a second. Its own retries are off, so
 that one call is one HTTP request. Replies are streamed, if the server can do that, so that a silent one is
@@ -22,7 +22,7 @@ _SCHEMA_NAME = "answer"
 
 
 class OpenAIProvider(Provider):
-    """Calls a server that speaks one of OpenAI's two APIs."""
+    """Calls a server that implements one of OpenAI's two APIs."""
 
     name = "openai"
 

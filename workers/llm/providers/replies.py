@@ -1,6 +1,7 @@
 """Puts together what four model APIs reply, whole or in events, from the shapes that servers really send.
 
-Only the answer counts: no reasoning, and no call of a tool, for nobody offers any. A `ReplyReader` each.
+Each API has a `ReplyReader`. Only the output text counts: reasoning is ignored, and so are tool calls, since
+no tools are offered.
 """
 
 from dataclasses import dataclass, field
@@ -26,7 +27,7 @@ class Completion(ReplyReader):
     finish = CHAT
     partial: PartialReply = field(default_factory=PartialReply)
     _index: int | None = None
-    """Of the choice that is read: one was asked for."""
+    """The index of the choice that is read. Only one was requested."""
     _has_deltas: bool = False
 
     @override
@@ -113,7 +114,7 @@ class MessagesReader(ReplyReader):
 
     @override
     def add(self, document: Document) -> bool:
-        """What an event counts, it counts from the beginning."""
+        """Add an event. Its token counts are totals since the start of the reply."""
         partial = self.partial
         match document.get("type"):
             case "message_start":

@@ -58,10 +58,10 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class ServerAccess:
-    """Where the requests of a role go, and how they are authenticated."""
+    """The address of a role's server, and the authentication of its requests."""
 
     url: str = field(repr=False)
-    """With the version of the API, without a slash at the end."""
+    """The base URL, with the API's version and without a trailing slash."""
     secret: str = field(default="", repr=False)
     """The key or token; empty if the server needs none."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)

@@ -10,9 +10,9 @@ LONGEST_RATE_LIMIT = 60.0
 LONGEST_USAGE_LIMIT = 8 * 86_400.0
 """Weekly limits are waited for. An account that is closed for longer counts as empty."""
 SHORTEST_WAIT = 5.0
-"""Also if the end has passed by this machine's clock, which may be ahead of the server's."""
+"""Minimum wait, even if the limit has ended by this machine's clock, which may be ahead of the server's."""
 UNKNOWN_WAIT = 900.0
-"""Until the next try, if a limit's end is not known."""
+"""Seconds until the next try if the end of a limit is unknown."""
 
 _CODE = "usage_limit_reached"
 _REGAIN = re.compile(r"regain access on (\d{4}-\d\d-\d\d)(?: at (\d\d:\d\d) UTC)?")

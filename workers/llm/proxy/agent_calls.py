@@ -43,17 +43,17 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 MAX_OUTPUT_TOKENS = 32_000
-"""Of a request that names no limit, if its job has a budget."""
+"""Output limit for a request that names none, if its job has a budget."""
 UNKNOWN_WINDOW = 1_000_000
-"""Tokens that a model is taken to read at most if nobody knows."""
+"""The context window, in tokens, that is assumed for an unknown model."""
 USUAL_OUTPUT_TOKENS = 8_192
 """A request waits for the other calls of its job rather than go with a lower limit."""
 GROWTH = 4
-"""After a longer reply it waits for this multiple of that reply, which may have been cut off."""
+"""After a longer reply, which may have been cut off, a request waits for this multiple of its length."""
 MAX_SEARCHES = 20
 """Held for a request with a web tool."""
 CLOSE_SECONDS = 2.0
-"""Until requests in flight are cancelled."""
+"""Grace period before requests in flight are cancelled."""
 FLUSH_SECONDS = 0.5
 """Agents write their conversation to disk in the background."""
 _CACHED_FOR_AN_HOUR = re.compile(rb'"ttl": ?"1h"')
@@ -85,7 +85,7 @@ class AgentCalls:
         """Replies that the agent has got, by request: if it asks the same again it wants another one."""
         self._running: dict[asyncio.Task[web.StreamResponse], HttpReceiver] = {}
         self.spent: Usage | None = None
-        """What all calls together have cost; None before the first one. Final once the proxy is closed: an
+        """The total cost of all calls; None before the first one. It is final once the proxy is closed: an
         agent may end before its last call is settled."""
         self.has_new_reply = False
         """Whether a reply came from the server: all earlier ones were recorded before a crash."""

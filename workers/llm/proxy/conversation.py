@@ -38,9 +38,9 @@ class RequestPart:
 
     digest: bytes
     content: bytes
-    """As JSON, without ids and marks for the server's cache."""
+    """The part as JSON, without ids and cache markers."""
     message: Message | None
-    """As people read it; None for other parts."""
+    """The part as a readable message; None if it is no message."""
     most_tokens: int
     """A token is at least one byte, except in attachments."""
 
@@ -139,7 +139,7 @@ def _part(content: object, role: str | None) -> RequestPart:
 
 
 def _role(content: object) -> str:
-    """Who has written a message; empty if it does not say so."""
+    """Return the role of a message's author; empty if it has none."""
     match content:
         case {"role": str(role)}:
             return role

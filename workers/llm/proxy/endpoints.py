@@ -50,7 +50,7 @@ ENDPOINTS: Mapping[str, Mapping[tuple[str, str], Endpoint]] = {
         ("GET", "/models"): Endpoint(),
     },
 }
-"""By provider, below the version. Nothing else is forwarded."""
+"""The endpoints of each provider, relative to the API's version. Nothing else is forwarded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class ProxyRequest:
 
     @property
     def lacks_usage(self) -> bool:
-        """Whether the response would not tell what it has cost."""
+        """Whether the response would not report its usage."""
         is_chat = self.endpoint.reader is Completion
         return is_chat and self.is_stream and "stream_options" not in self.document
 

@@ -45,7 +45,8 @@ from codeconvoy.workers.llm.proxy.request_body import added_fields, lowered_fiel
 from codeconvoy.workers.redact import MARK, Redactor, spellings
 
 IDLE_SECONDS = 600.0
-"""Of silence. Claude Code and Codex bear 300 s in a stream, and Claude Code waits 600 s for a whole reply."""
+"""Timeout for silence. Claude Code and Codex allow 300 s in a stream, and Claude Code waits 600 s for a whole
+reply."""
 _OF_CONNECTION = frozenset(
     (
         *("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade", "host", "expect"),
@@ -68,7 +69,7 @@ class _Response:
     request: Call
     reader: ReplyReader | None
     body: list[bytes] = field(default_factory=list)
-    """Without secrets."""
+    """The redacted chunks of the body."""
     is_complete: bool = False
     failed: CallFailed | None = None
     """An error that came after other events."""
@@ -223,7 +224,7 @@ class ForwardingProvider(Provider):
             raise
 
     async def _refused(self, response: httpx2.Response) -> CallFailed:
-        """The failure that a response with an error status stands for."""
+        """Convert a response with an error status to a failure."""
         content = await response.aread()
         if response.is_redirect:
             reason = f"{self._server}: it redirects to another address. Correct base_url"

@@ -17,7 +17,7 @@ from codeconvoy.workers.llm.proxy.conversation import PART_FIELDS, RequestPart
 _UNREAD = frozenset(("metadata", "client_metadata", "prompt_cache_key", "safety_identifier", "user"))
 """Fields that name the session or the user. No model reads them."""
 _BEGIN = r"(?:(?<!\w)|(?<=\\[nrt]))"
-"""Of a word in a JSON text, in which a tab or a new line ends with a letter."""
+"""Matches the start of a word in JSON text, in which an escaped tab or newline ends with a letter."""
 _TIME = r"\d\d?:\d\d(?::\d\d(?:\.\d+)?)?"
 _NOISE = tuple(
     map(
@@ -33,7 +33,8 @@ _NOISE = tuple(
         ),
     )
 )
-"""What differs between two runs of the same command: ids, dates, times, durations, addresses in memory."""
+"""Matches text that differs between two runs of the same command: ids, dates, times, durations, memory
+addresses."""
 
 
 class Identities:

@@ -24,7 +24,7 @@ MAX_BODY_BYTES = 32 * 2**20
 
 
 class ModelProxy:
-    """Stands between the coding agents of a role and their model."""
+    """Forwards the requests of a role's coding agents to their model."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class ModelProxy:
         """Nothing is sent yet.
 
         Args:
-            role: its provider is the API that the agents speak, `anthropic`, `openai` or `gemini`; its
+            role: its provider is the API that the agents use, `anthropic`, `openai` or `gemini`; its
                 options are those of this provider.
             access: the address and credentials of the server.
             chain: puts the safeguards around the calls.
@@ -90,7 +90,7 @@ class ModelProxy:
 
 
 def _bound(path: Path) -> socket.socket:
-    """A socket for this user only. Nobody can connect before it listens."""
+    """Bind a socket that only this user can connect to. It does not listen yet."""
     bound = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         bound.bind(str(path))

@@ -13,11 +13,11 @@ from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
 
 MAX_MODELS = 16
-"""In one process: each has a rate, a breaker and metrics."""
+"""Limit on the models in one process, since each has a rate, a breaker and metrics."""
 REPLY_TTL_SECONDS = 3 * 3_600
 """An agent works for an hour by default, and its task may begin again after a crash."""
 KEEP_COUNTS_SECONDS = 30 * 86_400
-"""As long as a conversation can be continued."""
+"""Token counts are kept for as long as a conversation can be continued."""
 
 
 class Models:
@@ -37,7 +37,7 @@ class Models:
 
     @property
     def redact(self) -> Redactor:
-        """Strikes secrets out of what agents are told."""
+        """The redactor for responses to agents."""
         return self._chain.redact
 
     def provider_of(self, model: str) -> Provider:

@@ -1,7 +1,7 @@
 """The errors that agents get from the proxy, in the words of their API.
 
 The statuses are those with which Claude Code and Codex do the right thing: end at once if no call can succeed
-any more, and otherwise wait as long as Retry-After says.
+any more, and otherwise wait for the time in Retry-After.
 """
 
 import json
@@ -15,7 +15,7 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.redact import Redact
 
 RETRY_AFTER = 10.0
-"""Seconds after which an agent asks again, if nobody knows better."""
+"""Default number of seconds after which an agent retries."""
 _JSON = {"content-type": "application/json"}
 _NO_RETRY = {**_JSON, "x-should-retry": "false"}
 
@@ -38,7 +38,7 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
     """Return what an agent gets if there is no reply.
 
     Args:
-        api: the provider whose API it speaks.
+        api: the provider whose API it uses.
         error: why there is none.
         redact: strikes out secrets.
     """
@@ -77,7 +77,7 @@ def _wait(seconds: float | None) -> Mapping[str, str]:
 def _refusal(
     api: str, status: int, kind: str, reason: str, headers: Mapping[str, str] = MappingProxyType({})
 ) -> ErrorAnswer:
-    """An error as the API writes it."""
+    """Build an error in the API's format."""
     error = {"type": kind, "message": reason}
     body: Mapping[str, object] = {"error": {**error, "code": kind, "param": None}}
     if api == "anthropic":

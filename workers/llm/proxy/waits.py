@@ -10,9 +10,9 @@ from codeconvoy.workers.llm.safeguards.rate_limit import LineTooLong
 from codeconvoy.workers.llm.safeguards.retry import retrying
 
 WAIT_SECONDS = 240.0
-"""For which a request waits until a call can be made. After that its agent asks again."""
+"""Maximum time that a request waits until a call can be made. After that, its agent retries."""
 SILENT_SECONDS = 30.0
-"""After which a silent server is named as the cause of a wait."""
+"""Time after which a silent server is reported as the cause of a wait."""
 _PAUSES = (0.2, 5.0)
 
 Report = Callable[[str], Awaitable[None]]

@@ -10,7 +10,7 @@ from codeconvoy.workers.llm.providers.dialect import Dialect, adapted, by_option
 from codeconvoy.workers.llm.safeguards.shared_state import Cells
 
 MOST_REFUSALS = 8
-"""In one call. Such a request costs nothing."""
+"""Limit on the refused requests in one call. A refused request costs nothing."""
 
 
 class AdaptingProvider(Provider):

@@ -21,11 +21,11 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 FAILURES = 3
 OPEN_SECONDS = 30.0
 PROBE_SECONDS = 120.0
-"""After this time another call may probe: a call may last an hour, and its worker may have died."""
+"""Time after which another call may probe: a call may last an hour, and its worker may have died."""
 
 
 class Circuit(StrEnum):
-    """What a breaker lets through."""
+    """The state of a breaker, which decides whether calls pass."""
 
     CLOSED = "closed"
     OPEN = "open"
@@ -36,12 +36,12 @@ class BreakerState(msgspec.Struct, frozen=True, array_like=True):
     """A breaker. Times are seconds of the cell's clock."""
 
     failures: int = 0
-    """In a row."""
+    """Number of consecutive failures."""
     opened_at: float | None = None
     probe_until: float = 0.0
     """A probe is on its way, and counts as lost after this."""
     cause: str = ""
-    """Of the last call, if it failed; also if that says nothing about the service."""
+    """The cause of the last call's failure, even if that failure does not count against the service."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,13 +67,13 @@ def failures_of(state: BreakerState) -> str:
 
 
 _SERVICE = frozenset((Failure.OVERLOADED, Failure.SERVER, Failure.TIMEOUT, Failure.CONNECTION))
-"""Failures that may end while the fleet waits. A rate limit is the limiter's, a key nobody's; a server
-whose replies can't be read has to be set up in another way, which no waiting does."""
+"""Failures that may end while the fleet waits. Rate limits are left to the limiter. Waiting fixes neither a
+bad key nor a server whose replies can't be read."""
 MAX_CAUSE_CHARS = 200
 
 
 def circuit(state: BreakerState | None, now: float, limits: BreakerLimits) -> Circuit:
-    """What the breaker is now."""
+    """Return the breaker's current state."""
     if state is None or state.opened_at is None:
         return Circuit.CLOSED
     if now < state.opened_at + limits.open_seconds:
@@ -126,8 +126,8 @@ def given_back(state: BreakerState | None, began: float) -> BreakerState:
 
 
 def _is_late(state: BreakerState, began: float) -> bool:
-    """Whether a call began before the breaker opened. Its outcome says how the service was, not how it is:
-    a long reply that comes to its end in an outage is no sign of its end."""
+    """Return whether a call began before the breaker opened. Its outcome is then out of date: a long reply
+    that completes during an outage does not show that the outage is over."""
     return state.opened_at is not None and began <= state.opened_at
 
 

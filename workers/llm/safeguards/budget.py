@@ -62,15 +62,15 @@ from codeconvoy.workers.llm.safeguards.worst_case import (
 from codeconvoy.workers.llm.usage import Tokens
 
 READING_SECONDS = 60.0
-"""So long one process may take to read a budget from the log before another one begins to."""
+"""Time that one process may take to read a budget from the log before another one takes over."""
 LOOKS = 20
 LOOK_SECONDS = 0.1
-"""So often, and with such pauses, a call looks whether another one has read the budget."""
+"""Number and interval of the polls while another call reads the budget."""
 WAIT_SECONDS = 3.0
 """A call that others leave no room for looks again after this time: they may end at any moment."""
 _MAY_STILL_RUN = (408, 504, 524)
-"""Of a gateway that no longer waits for the model. Any other error status means that there was no reply, and
-nothing is charged."""
+"""Statuses of a gateway that has stopped waiting for the model. Any other error status means that there was
+no reply, and nothing is charged."""
 
 logger = logging.getLogger(__name__)
 
@@ -83,7 +83,7 @@ class BudgetLog(Protocol):
         ...
 
     async def ledger(self, job_id: str) -> Ledger:
-        """What the log says, up to its end as it is now or later."""
+        """Read a job's costs from the log, at least up to its current end."""
         ...
 
 
@@ -104,7 +104,7 @@ NO_LOG: BudgetLog = _NoLog()
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """What is held for a call."""
+    """The reservation for one call."""
 
     origin: Origin
     call_id: str
@@ -201,7 +201,7 @@ class Budgets:
             logger.warning("a call counts in full, since what it cost can't be written: %s", away)
 
     async def _read(self, job_id: str) -> None:
-        """Read a lost budget from the log, unless somebody else does."""
+        """Read a lost budget from the log, unless another call is reading it."""
         epoch, change = uuid.uuid4().hex, self._cells.change
         if not await change(job_id, lambda s, now: begin_reading(s, now, epoch, READING_SECONDS)):
             return
@@ -239,7 +239,7 @@ def _unknown() -> Unavailable:
 
 
 class BudgetMeter(Meter):
-    """What the attempts of one call have cost so far."""
+    """Adds up the cost of one call's attempts."""
 
     def __init__(self, budgets: Budgets, held: Held, attempt: Amounts) -> None:
         """`attempt` is the worst case of one request."""
@@ -322,7 +322,7 @@ class BudgetedProvider(Provider):
 
 
 class MeteredProvider(Provider):
-    """A provider whose replies say what they cost, and whose requests are counted by the call's meter."""
+    """A provider whose replies carry their cost, and whose requests are counted by the call's meter."""
 
     def __init__(
         self,

@@ -7,8 +7,8 @@
 Of a budget's seconds a call holds no more than are left, and must end within them: else one call could
 need the whole budget, for its deadline is mostly that of its task.
 
-A hold is a lease, which its worker renews. One whose time is over counts as spent: its process died, and
-nobody will report what it has cost.
+A hold is a lease, which its worker renews. An expired hold counts as spent: its process has died, and its
+cost will never be reported.
 
 The cell may be lost at any moment. Then nothing is admitted until one of the fleet has read the job's
 log: it puts a mark into the cell first and the state in the place of its own mark later, so that a state
@@ -26,7 +26,8 @@ from codeconvoy.schemas.job_spec import Budget
 
 LEASE_SECONDS = 90.0
 SHARES = 4
-"""Beyond its need a call gets one such share of what would be free beside a second call like it."""
+"""In addition to its need, a call gets one of this many shares of what a second, equal call would leave
+free."""
 
 
 class Need(msgspec.Struct, frozen=True):
@@ -38,7 +39,7 @@ class Need(msgspec.Struct, frozen=True):
 
 
 class Hold(msgspec.Struct, frozen=True, array_like=True):
-    """What one call may cost."""
+    """The amounts that are reserved for one call."""
 
     worst: Amounts
     until: float
@@ -51,7 +52,8 @@ class BudgetState(msgspec.Struct, frozen=True, array_like=True):
     epoch: str = ""
     """Changes whenever the state is read from the log."""
     reading_until: float = 0.0
-    """Above 0 it is being read, by the one who knows the epoch, and until then nobody else begins to."""
+    """If above 0, the owner of the epoch is reading the budget, and no other process starts before this
+    time."""
     spent: Amounts = Amounts()
     held: Mapping[str, Hold] = {}
     settled: Mapping[str, Amounts] = {}
@@ -62,16 +64,16 @@ LOST = BudgetState()
 
 
 class Admission(Enum):
-    """What becomes of who asks for money."""
+    """The outcome of a request to reserve money."""
 
     HELD = auto()
     WAIT = auto()
     """Others hold what is left."""
     REFUSED = auto()
     LOST = auto()
-    """It is to be read from the log."""
+    """The budget must be read from the log."""
     READING = auto()
-    """Somebody does that."""
+    """Another call is reading the budget from the log."""
 
 
 def reserve(
@@ -139,7 +141,8 @@ def confirm(state: BudgetState | None, now: float, call_id: str, epoch: str) -> 
 
 
 def settle(state: BudgetState | None, now: float, call_id: str, spent: Amounts) -> tuple[BudgetState, None]:
-    """A call has cost so much. Where it is not held it counts already, or the log will tell."""
+    """Record the cost of a call. If the call has no hold, its cost is already counted, or will be read from
+    the log."""
     state = _seen(state, now)
     if state.reading_until:
         return msgspec.structs.replace(state, settled={**state.settled, call_id: spent}), None
@@ -152,8 +155,8 @@ def settle(state: BudgetState | None, now: float, call_id: str, spent: Amounts) 
 def begin_reading(
     state: BudgetState | None, now: float, epoch: str, seconds: float
 ) -> tuple[BudgetState, bool]:
-    """Take it upon oneself to read a lost state from the log, within so many seconds. False where it is
-    not lost (any more), or somebody else does."""
+    """Claim the reading of a lost state from the log, for `seconds`. Return False if the state is not lost,
+    or is already being read."""
     state = _seen(state, now)
     if state.epoch:
         return state, False
@@ -163,8 +166,8 @@ def begin_reading(
 def end_reading(
     state: BudgetState | None, now: float, epoch: str, ledger: Ledger | None
 ) -> tuple[BudgetState, bool]:
-    """Put what the log says into the place of one's own mark; None: it could not be read. False where the
-    mark is gone."""
+    """Replace the caller's claim with the ledger, which is None if the log could not be read. Return False if
+    the claim is gone."""
     state = _seen(state, now)
     if state.epoch != epoch or not state.reading_until:
         return state, False

@@ -9,8 +9,8 @@
                 the request, and again without what the server refuses of it; metered, counted, its reply
                 without our secrets
 
-All of these are the fleet's, in Redis. While that is away each process has a breaker, a line and places of
-its own, and calls that a budget pays for wait.
+All of these are fleet-wide, in Redis. If Redis is unavailable, each process uses its own breaker, rate
+limiter and concurrency limit, and calls with a budget wait.
 """
 
 import asyncio
@@ -76,7 +76,7 @@ from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProv
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 
 KEEP_SECONDS = 3_600
-"""How long a breaker or a line that nobody uses is remembered."""
+"""Time for which an unused breaker or rate limiter is kept."""
 
 KEEP_DIALECT_SECONDS = 86_400
 """Likewise what a server refused: it may be a newer one by then."""
@@ -85,7 +85,7 @@ KEEP_BUDGET_SECONDS = 86_400
 """Likewise a budget, which is then read from the log again."""
 
 WATCH_SECONDS = 5.0
-"""Between two looks at the breakers."""
+"""Interval between reads of the breakers."""
 
 _CANCELLED = "cancelled"
 """The outcome of a request that was given up before its end."""
@@ -162,12 +162,12 @@ class Chain:
     budget_log: BudgetLog = NO_LOG
     redact: Redactor = PATTERN_REDACTOR
     prompts: PromptStore | None = None
-    """None: no copies are kept."""
+    """Stores copies of prompts; None if no copies are kept."""
     now: Callable[[], int] = lambda: time.time_ns() // 1_000_000
     """Milliseconds since the epoch."""
     _is_shared: bool = field(default=True, init=False)
     _said: set[tuple[str, str]] = field(default_factory=set, init=False)
-    """Failures that only somebody who sets things up can end, by provider: said once."""
+    """Configuration failures that were already logged, by provider."""
     _breakers: dict[str, tuple[Cells[BreakerState], BreakerLimits]] = field(default_factory=dict, init=False)
 
     def around(self, role: Role, provider: Provider, attempts: int = ATTEMPTS) -> Provider:
@@ -211,7 +211,7 @@ class Chain:
         self.metrics.flaws.labels(str(problem)).inc()
 
     def switched(self, switch: Switch) -> None:
-        """Count that the next provider was asked; say once where that will stay so."""
+        """Count a failover to the next provider. Log it once if its cause is permanent."""
         self.metrics.failovers.labels(switch.name, switch.following, switch.why).inc()
         told = {"convoy.failover.from": switch.name, "convoy.failover.to": switch.following}
         self.tracing.event("convoy.failover", {**told, "error.type": switch.why})
@@ -222,7 +222,7 @@ class Chain:
             )
 
     def _waited(self, model: str) -> Callable[[float], None]:
-        """What is told of the seconds that a call waits for its place in line."""
+        """Return the callback that records how long a call waits for the rate limiter."""
         seconds = self.metrics.line_seconds.labels(model)
 
         def waited(wait: float) -> None:
@@ -235,7 +235,7 @@ class Chain:
         return waited
 
     async def watch(self, stop: asyncio.Event) -> None:
-        """Show the state of the breakers until told to stop, also while this process makes no call."""
+        """Export the state of the breakers until `stop` is set, also while this process makes no call."""
         while not stop.is_set():
             for server, (cells, limits) in tuple(self._breakers.items()):
                 now = await cells.change(server, partial(_seen, limits))
@@ -244,7 +244,7 @@ class Chain:
             await sleep_unless(stop, WATCH_SECONDS)
 
     def _replies(self, role: Role) -> ReplyStore:
-        """Where the replies to a role are kept."""
+        """Return the store of a role's replies."""
         ttl = int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
         return RedisReplies(self.redis, self.prefix, ttl)
 
@@ -259,7 +259,7 @@ class Chain:
         return FallbackCells(shared, LocalCells(self.clock), self._told)
 
     def _told(self, shared: bool) -> None:
-        """Say once when Redis goes, and once when it comes."""
+        """Log once when Redis becomes unavailable, and once when it is back."""
         if shared != self._is_shared:
             self._is_shared = shared
             self.metrics.shared.set(shared)
@@ -278,13 +278,13 @@ def breaker_limits(role: Role) -> BreakerLimits:
 
 
 def rates_of(role: Role) -> Rates:
-    """What the role says that its model takes."""
+    """Return the rate limits that a role configures for its model."""
     options = role.options
     return Rates(float(options.get("requests_per_minute", 0)), float(options.get("tokens_per_minute", 0)))
 
 
 def concurrent_requests(role: Role) -> int:
-    """How many requests the role says that its model answers at a time; 0: any number."""
+    """Return the role's limit on concurrent requests; 0 if it has none."""
     return int(role.options.get("concurrent_requests", 0))
 
 

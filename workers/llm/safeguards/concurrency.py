@@ -2,7 +2,7 @@
 
 A server that takes one at a time refuses the next, or drops the one that it is answering. The limit is an
 option of the role, or is learned from such a server: from a refusal, or from replies that were cut when
-another request began, if none ever survived that. A learned limit ends after a while, and is learned anew.
+another request began, if none ever survived that. A learned limit ends after a while, and is learned again.
 """
 
 import asyncio

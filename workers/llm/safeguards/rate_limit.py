@@ -29,22 +29,22 @@ from codeconvoy.workers.source_code.tokens import estimate as estimate_tokens
 
 DECREASE = 0.5
 INCREASE = 0.02
-"""Of the configured rate, for each success."""
+"""The fraction of the configured rate that each success restores."""
 LEAST_SHARE = 0.02
-"""Of the configured rate: what is never gone below."""
+"""The fraction of the configured rate below which the rate never falls."""
 BURST_SECONDS = 2.0
-"""What may be sent at once after a pause, in seconds of the rate."""
+"""The burst that may be sent after a pause, in seconds of the rate."""
 COOL_SECONDS = 1.0
-"""How long the line stands after a 429 that does not say for how long."""
+"""Pause after a 429 that gives no time to wait."""
 LONGEST_WAIT = 30.0
 """Seconds that a call waits in line with its slot; behind that its task waits without one."""
 _COUNTS_NEW_TOKENS = "anthropic"
-"""Its rate limits count neither cache reads nor output that is only allowed."""
+"""The provider whose rate limits count neither cache reads nor unused output allowance."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rates:
-    """What a model takes; 0 is without a limit."""
+    """The rate limits of a model; 0 means no limit."""
 
     requests_per_minute: float = 0.0
     tokens_per_minute: float = 0.0
@@ -56,7 +56,7 @@ class LineState(msgspec.Struct, frozen=True, array_like=True):
     requests_due: float = 0.0
     tokens_due: float = 0.0
     share: float = 1.0
-    """Of the configured rates, after what 429s have taken."""
+    """The fraction of the configured rates that is left after 429 responses."""
     halved_at: float = 0.0
     closed_until: float = 0.0
     """The server asked to be left alone until then."""
@@ -119,7 +119,7 @@ def settled(state: LineState | None, rates: Rates, reserved: int, used: int) -> 
 
 
 def left_line(state: LineState | None, rates: Rates, reserved: int) -> LineState:
-    """The state once somebody who took the last place has given it back."""
+    """Return the state after the last call in line has given up its place."""
     state = state or LineState()
     if rates.requests_per_minute:
         back = 60.0 / (rates.requests_per_minute * state.share)
@@ -146,7 +146,8 @@ class LimitedProvider(Provider):
         rates: Rates,
         waited: Callable[[float], None],
     ) -> None:
-        """`name` is the cell's: one for each provider, server and model. `waited` hears the seconds."""
+        """`name` identifies the cell: one for each provider, server and model. `waited` receives the seconds
+        of each wait."""
         self.name = provider.name
         self._provider, self._cell, self._cells = provider, name, cells
         self._rates, self._waited = rates, waited

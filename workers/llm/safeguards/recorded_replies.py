@@ -1,9 +1,9 @@
 """Recorded replies: equal prompts are answered once, also after a crash.
 
-A reply is kept under the hash of provider, model, messages and parameters. Whoever asks first holds
-the prompt and calls; all others of the fleet wait for its reply. The hold is a lease that its holder
-renews: when the holder dies, the next one calls. So a task that comes again after a crash makes no
-second call when the first one had returned. Without Redis every call is made.
+A reply is stored under the hash of provider, model, messages and parameters. The first caller holds the
+prompt and makes the call; all others in the fleet wait for its reply. The hold is a lease that its holder
+renews: if the holder dies, the next caller takes over. So a task that is redelivered after a crash does not
+repeat a call that had returned. Without Redis every call is made.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ from codeconvoy.workers.store.scripts import reached
 TTL_SECONDS = 3_600
 LEASE_SECONDS = 15.0
 _LOOKS = (0.02, 0.5)
-"""First and longest pause between two looks for somebody else's reply, in seconds."""
+"""First and longest pause between polls for another caller's reply, in seconds."""
 _RENEW = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
 return redis.call('PEXPIRE', KEYS[1], ARGV[2])
@@ -40,7 +40,7 @@ if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('DEL', KEYS[1]) end
 
 
 class ReplyStore(Protocol):
-    """Where replies are kept, and prompts are held. Every call may raise Unavailable."""
+    """Stores replies, and the leases on prompts. Every method may raise Unavailable."""
 
     async def get(self, prompt: str) -> Reply | None:
         """The reply to a prompt, if it is kept."""
@@ -51,7 +51,7 @@ class ReplyStore(Protocol):
         ...
 
     async def hold(self, prompt: str, holder: str) -> bool:
-        """Take a prompt for a lease; False where somebody holds it."""
+        """Take the lease on a prompt. Return False if it is already held."""
         ...
 
     async def renew(self, prompt: str, holder: str) -> None:
@@ -123,7 +123,7 @@ class RecordedProvider(Provider):
         tracing: Tracing = OFF,
         redact: Redactor = PATTERN_REDACTOR,
     ) -> None:
-        """`name` tells servers apart that speak the same API."""
+        """`name` distinguishes servers with the same API."""
         self.name = provider.name
         self._provider, self._server, self._store = provider, name, store
         self._metrics, self._tracing, self._redact = metrics, tracing, redact

@@ -1,8 +1,7 @@
 """Removes this process's own secrets from the replies of a model's server.
 
-Nobody tells a model the keys of its server, but a server or a proxy in between may put what it was sent
-into an answer. That would go into files, events and commits. What the prompt held itself is the user's
-own, and stays.
+A model never sees its server's keys, but a server or a proxy may echo them into a reply, from where they
+would reach files, events and commits. Secrets that the prompt itself held are the user's own, and stay.
 """
 
 from dataclasses import replace

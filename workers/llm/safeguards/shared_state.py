@@ -1,8 +1,8 @@
 """Small values in Redis that all processes of a fleet change atomically.
 
-A cell is a value under a name. It is changed by a pure function of the value and the time, which is
-tried again when somebody else was faster (compare and set), so that a breaker, a rate or a budget is
-written once, in Python, and is the same in a test with a virtual clock, in one process and fleet-wide.
+A cell is a value under a name. It is changed by a pure function of the value and the time, which is retried
+after a concurrent write (compare and set), so that a breaker, a rate or a budget is written once, in Python,
+and is the same in a test with a virtual clock, in one process and fleet-wide.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ S = TypeVar("S", bound=msgspec.Struct)
 R = TypeVar("R")
 
 Change = Callable[[S | None, float], tuple[S, R]]
-"""From a value (None: there is none) and the time in seconds to the new value, and an answer."""
+"""Maps the old value (None if there is none) and the time in seconds to the new value and a result."""
 
 TRIES = 200
 _READ = """
@@ -90,12 +90,12 @@ class RedisCells(Cells[S]):
     _scripts = (_READ, _SET)
 
     def __init__(self, redis: Redis, prefix: str, kind: type[S], keep_seconds: int) -> None:
-        """A cell that nobody changes for `keep_seconds` is forgotten."""
+        """A cell expires if it is not changed for `keep_seconds`."""
         self._prefix, self._kind, self._keep = prefix, kind, keep_seconds
         self._read, self._set = map(redis.register_script, self._scripts)
         self._turns: dict[str, asyncio.Lock] = {}
-        """Whoever was too slow waits for its turn among those of this process: they would only go on making
-        each other too slow."""
+        """Serialises this process's retries on each cell, which would otherwise keep conflicting with each
+        other."""
 
     @override
     async def change(self, name: str, change: "Change[S, R]") -> R:
@@ -112,7 +112,7 @@ class RedisCells(Cells[S]):
         raise Unavailable("Redis", f"{key} changes faster than it can be changed", "Try again")
 
     async def _try(self, key: str, change: "Change[S, R]") -> tuple[bool, R]:
-        """False: somebody else was faster."""
+        """Try a change once. The first result is False after a concurrent write."""
         with reached():
             raw, seconds, micros, *run = await self._read(keys=[key])
         before = self._decoded(raw, *run)
@@ -148,7 +148,7 @@ class FallbackCells(Cells[S]):
     """Cells of the fleet while they can be reached, else those of this process."""
 
     def __init__(self, shared: Cells[S], local: LocalCells[S], told: Callable[[bool], None]) -> None:
-        """`told` hears each time whether the shared ones could be reached."""
+        """`told` is called after each access, with whether the shared cells could be reached."""
         self._shared, self._local, self._told = shared, local, told
 
     @override

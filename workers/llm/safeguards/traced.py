@@ -1,7 +1,7 @@
 """Records model calls as spans, by OpenTelemetry's GenAI conventions.
 
-Each HTTP request is a span `chat MODEL`. What did not come to a request (a kept reply, a model that is
-left alone) is an event in the span of the task. Neither prompts nor replies are told.
+Each HTTP request is a span `chat MODEL`. A call without a request (a recorded reply, an open breaker) is an
+event in the task's span. Neither prompts nor replies are recorded.
 """
 
 from urllib.parse import urlsplit
@@ -24,7 +24,7 @@ _FINISH = {
 
 
 class TracedProvider(Provider):
-    """A provider whose requests are told."""
+    """A provider that records a span for each request."""
 
     def __init__(self, provider: Provider, base_url: str, tracing: Tracing) -> None:
         """`base_url` is the server's; empty: the vendor's own."""
@@ -51,7 +51,7 @@ class TracedProvider(Provider):
 
 
 class WatchedProvider(Provider):
-    """A provider that says in the span around it when a model is left alone for now."""
+    """A provider that adds an event to the current span when calls to a model are suspended."""
 
     def __init__(self, provider: Provider, tracing: Tracing) -> None:
         self.name = provider.name
@@ -72,7 +72,7 @@ class WatchedProvider(Provider):
 
 
 def _server(base_url: str) -> Attributes:
-    """Where the requests go."""
+    """Return the span attributes of a server's address."""
     url = urlsplit(base_url)
     if not url.hostname:
         return {}
@@ -85,7 +85,7 @@ def _kind_of(error: BaseException) -> str:
 
 
 def _asked(provider: str, request: Call) -> Attributes:
-    """A request, without what it says."""
+    """Return the span attributes of a request, without its text."""
     asked: dict[str, str | int | float] = {
         "gen_ai.operation.name": "chat",
         "gen_ai.provider.name": provider,
@@ -101,7 +101,7 @@ def _asked(provider: str, request: Call) -> Attributes:
 
 
 def _answered(reply: Reply) -> Attributes:
-    """A reply, without what it says."""
+    """Return the span attributes of a reply, without its text."""
     return {
         "gen_ai.response.finish_reasons": [_FINISH[reply.stop]],
         "gen_ai.usage.input_tokens": reply.usage.tokens_in,

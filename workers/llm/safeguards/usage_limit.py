@@ -14,14 +14,14 @@ from codeconvoy.workers.llm.safeguards.shared_state import Cells
 
 CELLS = "usage"
 LOOK_SECONDS = 15.0
-"""Between two looks of a waiting task at its limit, which `convoy retry` may have lifted."""
+"""Interval at which a waiting task checks its limit, which `convoy retry` may have lifted."""
 
 
 class UsageLimit(msgspec.Struct, frozen=True, array_like=True):
     """The latest usage limit of a model."""
 
     until: float = 0.0
-    """In seconds of the cell's clock."""
+    """The end of the limit, in seconds of the cell's clock."""
     reason: str = ""
 
 

@@ -13,11 +13,11 @@ from codeconvoy.workers.llm.safeguards.budget_state import Need
 from codeconvoy.workers.llm.usage import NO_SURCHARGES, Tokens
 
 OVERHEAD_TOKENS, MESSAGE_TOKENS = 1_000, 50
-"""What a server adds to a prompt, and to each message of it, at most."""
+"""The most tokens that a server adds to a prompt, and to each of its messages."""
 LEAST_OUTPUT_TOKENS = 4_096
 """A budget that can't pay for a call's input and this much output is used up."""
 USUAL_AGENT_SECONDS = 600.0
-"""Of a budget's seconds, a coding agent's call waits for this many. Its deadline is that of its task."""
+"""The seconds of a budget that a coding agent's call waits for. Its deadline is that of its task."""
 
 
 def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
@@ -68,7 +68,6 @@ def covers(held: Amounts, cost: Amounts) -> bool:
 
 
 def _most_input(request: Call) -> int:
-    """The most input tokens of a request."""
     if request.forwarded is not None:
         return request.forwarded.max_tokens_in
     texts = [request.system, *(message.content for message in request.messages)]

@@ -1,4 +1,4 @@
-"""Gives each item its kind, name and rank, from the table of its language and from where it stands."""
+"""Gives each item its kind, name and rank, from the table of its language and from its position."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence

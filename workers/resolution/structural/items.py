@@ -13,7 +13,7 @@ BASE, OURS, THEIRS = range(3)
 
 
 class Unmergeable(Exception):
-    """No rule resolves the conflict. The message says why."""
+    """No rule resolves the conflict. The message gives the reason."""
 
     def added_to(self, reason: str) -> str:
         """Return the reason of git's conflict, followed by this one."""
@@ -21,7 +21,7 @@ class Unmergeable(Exception):
 
 
 class ItemKind(Enum):
-    """What an item is to the rules."""
+    """The kind of an item, which selects the rules for it."""
 
     IMPORT = auto()
     DEFINITION = auto()
@@ -64,12 +64,12 @@ class Item:
 
     @property
     def content(self) -> bytes:
-        """Its text with its comments."""
+        """The item's text, including its comments."""
         return self.comments + self.text + self.tail
 
     @cached_property
     def compact(self) -> bytes:
-        """Its text without white space."""
+        """The item's text without white space."""
         return b"".join(self.text.split())
 
     @cached_property

@@ -1,4 +1,4 @@
-"""What the structural merge knows about each language. All strings are types of tree-sitter nodes."""
+"""Describes each language for the structural merge. All strings are types of tree-sitter nodes."""
 
 from collections.abc import Callable, Mapping
 from importlib import import_module

@@ -23,7 +23,7 @@ class ItemHunk(NamedTuple):
 
 
 class Matching(NamedTuple):
-    """What one side has made of the base's items."""
+    """The correspondence between the base's items and those of one side."""
 
     kept: dict[int, Item]
     """The items that still exist, edited or not, by their index in the base."""

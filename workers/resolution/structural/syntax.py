@@ -16,7 +16,7 @@ from codeconvoy.workers.resolution.structural.languages import Syntax
 
 MAX_ITEMS = 20_000
 MAX_PARSE_SECONDS = 2
-"""Of CPU time. Sound code of the largest size takes a fraction of it."""
+"""Limit on CPU time. Valid code of the largest size takes a fraction of it."""
 ATTRIBUTE = re.compile(rb"^\s*(?:#!?\[|@|//go:|// \+build)", re.MULTILINE)
 """Matches the lines among an item's comments that a compiler reads."""
 
@@ -84,7 +84,7 @@ def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
 
 
 def detach_moved_comments(versions: Sequence[ItemList]) -> list[ItemList]:
-    """Make an item of each comment that stands above different items in the versions: it heads a section."""
+    """Make an item of each comment that is above different items in the versions: it heads a section."""
     owners: list[dict[bytes, set[bytes]]] = [{} for _ in versions]
     for found, listing in zip(owners, versions, strict=True):
         for item in listing.items:

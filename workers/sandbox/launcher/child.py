@@ -28,7 +28,8 @@ from .plan import (
 )
 
 NPROC_PER_NAMESPACE = (5, 14)
-"""Since this kernel RLIMIT_NPROC counts the processes of a user namespace, not those of the whole host."""
+"""The first kernel in which RLIMIT_NPROC counts the processes of a user namespace, not those of the whole
+host."""
 _PR_SET_PDEATHSIG, _PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 1, 24, 38
 _KEYCTL = {"x86_64": 250, "aarch64": 219}
 _JOIN_SESSION_KEYRING = 1
@@ -104,7 +105,7 @@ def _give_up_privileges(plan: LaunchPlan) -> None:
 
 
 def start(plan: LaunchPlan, command: list[str], ask_parent: Callable[[], None]) -> NoReturn:
-    """In the child: enter the sandbox, and become the command."""
+    """Enter the sandbox, and execute the command. This runs in the child."""
     os.umask(0o022)
     if plan.namespaces:
         _share_streams()

@@ -23,9 +23,9 @@ from .plan import LaunchPlan, SetUpError, libc, write_setting
 from .usage import descendants, measure
 
 INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: signal.SIGTERM}
-"""What the command's process group gets for a signal to this process."""
+"""Maps a signal to this process to the signal that the command's process group gets."""
 END_SECONDS = 10.0
-"""For killed processes to end."""
+"""Timeout for killed processes to end."""
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 
 
@@ -93,7 +93,7 @@ class _Child:
             raise SetUpError
 
     def answer(self) -> None:
-        """Tell the child that its request is done."""
+        """Notify the child that its request is done."""
         os.write(self._answer, b"!")
 
 
@@ -118,7 +118,7 @@ class _Watch:
         return bool(self._limits)
 
     def exceeded(self) -> str:
-        """What is over its limit; empty: nothing."""
+        """Return the limit that is exceeded; empty if there is none."""
         files = self._bytes_in_files() - self._filled
         usage = measure((os.getpid(), *self._plan.beside), self._plan.memory_bytes - files)
         if "memory" in self._limits and usage.memory_bytes + files > self._plan.memory_bytes:

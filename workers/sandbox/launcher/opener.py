@@ -1,8 +1,8 @@
 """Makes the namespaces of a sandbox, and sends them to the worker: `opener SOCKET BYTES FILES`.
 
-They hold a file system in memory, limited in bytes and files, and a network with nothing but its own
-loopback. They exist as long as somebody has a descriptor of them. So nothing has to be removed, not even
-after the worker was killed.
+The namespaces hold a file system in memory, limited in bytes and files, and a network with only a loopback.
+They exist as long as a process has a descriptor of them, so nothing has to be removed, even after the worker
+was killed.
 """
 
 import fcntl
@@ -35,7 +35,7 @@ from .plan import (
 
 _SIOCSIFFLAGS, _SIOCSIFADDR, _UP = 0x8914, 0x8916, 0x1
 _SECOND_ADDRESS = "127.0.0.2"
-"""Without an address besides 127.0.0.1, Yarn adds a warning to its output, which fails snapshot tests."""
+"""A second loopback address. Without one, Yarn adds a warning to its output, which fails snapshot tests."""
 _MAX_USER_NAMESPACES = "40"
 """bubblewrap makes two for each program and each service, and the kernel takes a moment to forget them."""
 

@@ -5,8 +5,8 @@ import os
 from typing import NamedTuple
 
 MEMORY = "/sys"
-"""Where a sandbox's own file system is mounted, in a mount namespace of its own: a directory that every
-Linux has, and that nothing needs there."""
+"""The mount point of a sandbox's file system, in its own mount namespace. Every Linux has this directory, and
+nothing needs it there."""
 STAGE = f"{MEMORY}/files"
 """Holds all files of a sandbox. An overlay needs its work directory beside it."""
 SOCKETS = 12
@@ -18,7 +18,7 @@ NOBODY = 65534
 
 
 class LaunchPlan(NamedTuple):
-    """What to run a command in, and within which limits."""
+    """The environment and the limits with which a command runs."""
 
     worker: int
     """Process id of the worker: the command ends with it."""
@@ -28,7 +28,7 @@ class LaunchPlan(NamedTuple):
     """Descriptors of those that the opener made. With them the command is bubblewrap with its arguments.
     Empty: there is no sandbox."""
     stage: str
-    """`STAGE`, or without a sandbox a directory that stands for it."""
+    """`STAGE`, or without a sandbox a directory that replaces it."""
     read_only: list[str]
     """Directories and files that the command may read, though its user may not be allowed to reach them.
     Number N is at `ro/N` below the stage."""
@@ -41,17 +41,17 @@ class LaunchPlan(NamedTuple):
     memory_bytes: int
     processes: int
     tick_seconds: float
-    """Between two looks at limits that the kernel does not enforce."""
+    """Interval between checks of the limits that the kernel does not enforce."""
     lenient: bool
     """True: start the command though a limit can't be set."""
     directory: str = ""
-    """Without a sandbox: the folder of the checkout that the command starts in."""
+    """The folder of the checkout in which the command starts, if there is no sandbox."""
     renames: bool = False
     """Let the command rename directories of the overlay's lower layers."""
     beside: tuple[int, ...] = ()
     """Process ids of the launchers of the sandbox's services, which count against the same limits."""
     has_private_writes: bool = False
-    """What the command writes to the checkout is hidden from the sandbox's other programs."""
+    """The command's writes to the checkout are hidden from the sandbox's other programs."""
 
 
 class SetUpError(Exception):

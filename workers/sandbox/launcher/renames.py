@@ -26,7 +26,7 @@ _SET_FILTER, _NEW_LISTENER, _WAIT_KILLABLE = 1, 0x8, 0x20
 _LOAD, _EQUAL, _RETURN, _ALLOW, _NOTIFY = 0x20, 0x15, 0x06, 0x7FFF0000, 0x7FC00000
 _RECEIVE, _SEND, _IS_VALID, _CONTINUE = 0xC0502100, 0xC0182101, 0x40082102, 1
 _NOTIFICATION = struct.Struct("=QI4xi12x6Q")
-"""Its id, the thread, the system call and its arguments."""
+"""The layout of a notification: its id, the thread, the system call and its arguments."""
 _AT_FDCWD, _EXCHANGE, _PATH_MAX = -100, 2, 4096
 _CAPABILITIES_V3 = 0x20080522
 

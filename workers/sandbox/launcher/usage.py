@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class ProcessUsage(NamedTuple):
-    """What the processes of a command use together."""
+    """The resources that the processes of a command use together."""
 
     memory_bytes: int
     threads: int
@@ -42,7 +42,7 @@ def _kibibytes(text: str, *names: str) -> int:
 
 
 def measure(pids: Iterable[int], memory_bytes: int) -> ProcessUsage:
-    """What the processes below `pids` use. Shared memory counts once if the sum is over `memory_bytes`."""
+    """Measure the processes below `pids`. Shared memory counts once if the sum is over `memory_bytes`."""
     resident: dict[int, int] = {}
     threads = 0
     for process in (process for pid in pids for process in descendants(pid)):

@@ -290,6 +290,26 @@ class Task(_Part, frozen=True, kw_only=True):
         return self.work.continues if isinstance(self.work, EditWork) else ()
 
     @property
+    def also(self) -> tuple[str, ...]:
+        """The files that an author is shown and may edit, besides the task's own."""
+        return self.work.also if isinstance(self.work, EditWork) else ()
+
+    @property
+    def writes(self) -> tuple[str, ...]:
+        """The globs of the further files that an author or a tester may write."""
+        return self.work.writes if isinstance(self.work, EditWork | AddTestsWork) else ()
+
+    @property
+    def command(self) -> str:
+        """The check or test command that the task runs; empty if it is an agent's or git's."""
+        return self.work.command if isinstance(self.work, CheckWork | RunWork | TrialWork) else ""
+
+    @property
+    def review(self) -> ReviewWork | None:
+        """What a reviewer or an arbiter is asked to judge; None for any other task."""
+        return self.work if isinstance(self.work, ReviewWork) else None
+
+    @property
     def messages(self) -> tuple[UserMessage, ...]:
         """The user's messages to the task's agent."""
         return self.work.messages if isinstance(self.work, EditWork) else ()

@@ -2,7 +2,7 @@
 
 from codeconvoy.orchestrator.actions.own_rounds import run_task
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.results import describe_link
+from codeconvoy.orchestrator.views.titles import describe_link
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
 from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec

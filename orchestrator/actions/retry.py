@@ -12,18 +12,19 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.lookup import latest_tasks
-from codeconvoy.orchestrator.views.results import files_taken_back, needs_of
+from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
 from codeconvoy.schemas.job.need_answers import carry_answers
+from codeconvoy.schemas.job.reverts import files_taken_back
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.talk import without_answer
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec
 from codeconvoy.schemas.persistent_map import PersistentMap
-from codeconvoy.schemas.tasks import EditWork
 
 
 async def plan_retry(fleet: Fleet, job: JobState, usd: float | None = None) -> JobSpec:
@@ -112,34 +113,34 @@ class _Leftovers:
         is_finished = self._is_finished(unit)
         for task_id in _first_tasks(unit):
             state = self.job.tasks[task_id]
-            task, work = state.task, state.task.work
+            task = state.task
             spec = TaskSpec(
                 role=task.role,
                 path=task.path,
                 goal="" if task.goal == self.spec.goal else task.goal,
                 reads=task.reads,
                 id=state.name,
-                needs=needs_of(self.job, state),
+                needs=TaskView(self.job, state).needs,
                 priority=None if task.priority == self.spec.priority else task.priority,
             )
             earlier = RetriedTask(index=0, is_done=is_finished)
-            if isinstance(work, EditWork):
-                spec = replace(spec, also=work.also, writes=work.writes)
-                yield spec, earlier if is_finished and task.path else self._progress_of(unit, state, work)
+            if kind_of(task.work).takes_messages:
+                spec = replace(spec, also=task.also, writes=task.writes)
+                yield spec, earlier if is_finished and task.path else self._progress_of(unit, state)
             else:
                 yield replace(spec, kind=TaskKind.TEST), earlier
 
-    def _progress_of(self, unit: Unit, state: TaskState, work: EditWork) -> RetriedTask:
+    def _progress_of(self, unit: Unit, state: TaskState) -> RetriedTask:
         task, is_done = state.task, self._is_done(state)
         taken_back = self.taken_back.get(task.task_id, ())
         changed = tuple(
-            path for path in (task.path, *work.also) if path in state.changed and path not in taken_back
+            path for path in (task.path, *task.also) if path in state.changed and path not in taken_back
         )
         has_work = bool(changed) or task.role not in self.without_drafts
-        feedback = unit.reason if taken_back else "".join(work.feedback[-1:] if has_work else ())
+        feedback = unit.reason if taken_back else "".join(task.feedback[-1:] if has_work else ())
         progress = RetriedTask(
             index=0,
-            continues=(task.task_id, *work.continues) if has_work else (),
+            continues=(task.task_id, *task.continues) if has_work else (),
             changed=changed,
             is_done=is_done,
             messages=without_answer(state).task.messages,

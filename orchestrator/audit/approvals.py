@@ -10,7 +10,6 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import AcceptSpec
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Reviewed
-from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.projection.protocol import Change
 
@@ -61,9 +60,9 @@ def approval_faults(
 
 def _has_votes(job: JobState, accept: AcceptSpec, author: str, held: HeldProposal) -> bool:
     reviews = [
-        (state.task.role, state.task.work)
+        (state.task.role, work)
         for state in job.tasks.values()
-        if state.author == author and isinstance(state.task.work, ReviewWork)
+        if state.author == author and (work := state.task.review) is not None
         if isinstance(state.result, Reviewed) and state.result.approved and state.result.held == held
     ]
     approvers = {(role, bool(work.ballots)) for role, work in reviews}

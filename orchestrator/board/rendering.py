@@ -11,10 +11,11 @@ from codeconvoy.orchestrator.board import text, urls
 from codeconvoy.orchestrator.board.visit import PageView
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.cost import budget_line, cost_of
-from codeconvoy.orchestrator.views.results import elapsed_seconds, weakening_tasks
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.redact import Redact
 
 
@@ -41,15 +42,9 @@ class Renderer:
         )
         helpers = (
             *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
-            *(
-                text.first_line,
-                text.task_title,
-                text.job_title,
-                text.ago,
-                text.short_duration,
-                text.terminal_text,
-            ),
-            *(counted, dollars, budget_line, cost_of, elapsed_seconds, weakening_tasks, describe_findings),
+            *(text.ago, text.short_duration, text.terminal_text),
+            *(counted, dollars, budget_line, cost_of, describe_findings, kind_of),
+            *(titles.first_line, titles.task_title, titles.job_title),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["can_act"] = not is_read_only

@@ -3,11 +3,8 @@
 import re
 from datetime import UTC, datetime
 
-from codeconvoy.orchestrator.fleet.wording import counted, duration
-from codeconvoy.orchestrator.views.results import goal_of, subject_of
+from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.schemas.excerpts import without_colours
-from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.schemas.tasks import AddTestsWork, CheckWork, EditWork, ReviewWork, TrialWork
 from codeconvoy.workers.redact import MARK, Redact
 
 MAX_LINE_CHARS = 2_000
@@ -29,39 +26,9 @@ def redacted_lines(text: str, redact: Redact) -> list[str]:
     return [_cut(line.removesuffix("\r")) for line in redacted] if text else []
 
 
-def first_line(text: str) -> str:
-    """Return the first line of a text that has one. Pages shorten it by CSS, so no secret is cut in half."""
-    return text.strip().partition("\n")[0]
-
-
 def terminal_text(output: str) -> str:
     """Return the output of a command without colours. Each state of a progress bar becomes a line."""
     return without_colours(output).replace("\r\n", "\n").replace("\r", "\n")
-
-
-def task_title(state: TaskState) -> str:
-    """Return what a task is about, in a line."""
-    task = state.task
-    match task.work:
-        case EditWork() if not task.path:
-            return first_line(task.goal)
-        case ReviewWork(ballots=ballots):
-            return f"{'Arbitration' if ballots else 'Review'}: {task.path or first_line(task.goal)}"
-        case AddTestsWork() | TrialWork():
-            return f"Tests: {first_line(task.goal)}"
-        case CheckWork(is_preflight=is_preflight):
-            return "Preflight" if is_preflight else "Check"
-    return subject_of(task) or type(task.work).__name__.removesuffix("Work")
-
-
-def job_title(job: JobState) -> str:
-    """Return what a job is about, in a line."""
-    if job.spec is None:
-        return job.job_id
-    goals = [task.goal for task in job.spec.tasks if task.goal]
-    others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
-    title = first_line(goal_of(job.spec)) or job.job_id
-    return f"{title}, and {counted(others, 'more goal')}" if others > 0 else title
 
 
 def ago(then: int, now: int) -> str:

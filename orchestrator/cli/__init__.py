@@ -71,8 +71,9 @@ def make_app(names: Iterable[str] = tuple(COMMANDS)) -> typer.Typer:
 
 def report(error: ConvoyError) -> int:
     """Print an error to stderr, without secrets. Returns the exit code."""
-    from codeconvoy.orchestrator.cli.common import plain, stderr
+    from codeconvoy.orchestrator.cli.common import stderr
     from codeconvoy.orchestrator.fleet.connection import find_redactor
+    from codeconvoy.orchestrator.fleet.wording import plain
 
     redact = find_redactor(os.environ)
 

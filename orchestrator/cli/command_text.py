@@ -3,7 +3,7 @@
 import codecs
 import sys
 
-from codeconvoy.orchestrator.cli.common import plain
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.schemas.excerpts import without_colours
 from codeconvoy.workers.sandbox.command_log import CommandLog
 

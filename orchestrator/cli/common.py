@@ -22,8 +22,7 @@ from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.fleet.wording import counted as counted
-from codeconvoy.orchestrator.fleet.wording import duration as duration
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.local.leases import has_history, lease
 from codeconvoy.orchestrator.local.outages import OutageNotes, uses_local_fleet
 from codeconvoy.orchestrator.processes.component_kinds import FOLDS
@@ -31,8 +30,6 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 
 T = TypeVar("T")
-SHORT_ID = 8
-"""Characters of a job's id that are shown where it is to be typed."""
 
 
 class Output(StrEnum):
@@ -87,11 +84,6 @@ def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]
         return {"encoding": "utf-8", name: None if content is None else content.decode()}
     except UnicodeDecodeError:
         return {"encoding": "base64", name: content}
-
-
-def plain(text: str) -> str:
-    """Text from elsewhere (a path, a reason, a model's words) that can't steer a terminal."""
-    return "".join(c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
 
 
 def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:

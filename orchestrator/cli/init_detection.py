@@ -4,7 +4,8 @@ import asyncio
 import os
 from dataclasses import replace
 
-from codeconvoy.orchestrator.cli.common import plain, stderr
+from codeconvoy.orchestrator.cli.common import stderr
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults
 from codeconvoy.orchestrator.project.hooks import detect_hooks
 from codeconvoy.orchestrator.project.manifests import ProjectFiles

@@ -15,12 +15,13 @@ from hashlib import sha256
 import msgspec
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.cli.common import SHORT_ID, print_note
-from codeconvoy.orchestrator.cli.job_view import as_json
+from codeconvoy.orchestrator.cli.common import print_note
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.views.decisions import open_decisions
-from codeconvoy.orchestrator.views.left_work import job_commands
-from codeconvoy.orchestrator.views.results import open_questions, subject_of
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.conflicts import waits
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.backoff import sleep_unless
@@ -48,22 +49,21 @@ class Notification:
 
 def notifications_of(job: JobState) -> Iterator[Notification]:
     """Yield the end of a job, or else all that it needs of a person now."""
-    name = f"Job {job.job_id[:SHORT_ID]}"
+    view, name = JobView(job), f"Job {job.job_id[:SHORT_ID]}"
     if job.ended:
         message = f"{name} {job.status}" + (f": {job.reason}" if job.reason else "")
-        yield Notification(job.job_id, "ended", message, tuple(command for _, command in job_commands(job)))
+        yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
         return
-    for task_id, question in open_questions(job).items():
+    for task_id, question in view.questions.items():
         if job.tasks[task_id].status is TaskStatus.ASKING:  # else the job does not wait for the answer
             command = f'convoy answer {task_id[:SHORT_ID]} "…"'
             key = f"{task_id}/question/{question.number}"
             yield Notification(key, "question", f"{name} asks: {question.text}", (command,))
-    votes = [decision.task_id for decision in open_decisions(job)]
-    for task_id in votes:
+    for task_id in (decision.task_id for decision in view.decisions):
         commands = (f"convoy approve {task_id[:SHORT_ID]}", f'convoy reject {task_id[:SHORT_ID]} "WHY"')
         yield Notification(f"{task_id}/vote", "decision", f"{name}: the reviewers disagree", commands)
     for task_id, state in job.tasks.items():
-        if state.status is TaskStatus.HUMAN and task_id not in votes:
+        if waits(state):
             message = f"{name}: a conflict on {subject_of(state.task)} waits for you"
             key = f"{task_id}/conflict/{state.task.round}"
             yield Notification(key, "conflict", message, ("convoy conflicts list",))
@@ -103,7 +103,7 @@ class Notifier:
             "event": notification.event,
             "message": notification.message,
             "commands": notification.commands,
-            "job": as_json(job, now_ms()),
+            "job": job_json(JobView(job), now_ms()),
         }
         async with self._turn:
             if await self._claim(notification.key):

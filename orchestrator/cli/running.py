@@ -10,16 +10,7 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit, workspace_of
 from codeconvoy.orchestrator.cli.boards import board_of_run
-from codeconvoy.orchestrator.cli.common import (
-    SHORT_ID,
-    Output,
-    counted,
-    plain,
-    print_json,
-    stderr,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, print_json, stderr, stdout, with_fleet
 from codeconvoy.orchestrator.cli.interrupts import attend
 from codeconvoy.orchestrator.cli.outages import read_patiently
 from codeconvoy.orchestrator.cli.own_fleet import detach, running_fleet
@@ -28,6 +19,7 @@ from codeconvoy.orchestrator.fleet.connection import check_partitions, credentia
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import presence_of, running_workers
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.local.leases import has_standing_fleet

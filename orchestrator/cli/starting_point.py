@@ -3,7 +3,8 @@
 import os
 from pathlib import Path
 
-from codeconvoy.orchestrator.cli.common import plain, print_note, stderr
+from codeconvoy.orchestrator.cli.common import print_note, stderr
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.project.defaults import JobDefaults, find_defaults
 from codeconvoy.orchestrator.project.goals import StartingPoint, find_start
 from codeconvoy.orchestrator.project.working_tree import find_root

@@ -26,17 +26,19 @@ from rich.live import Live
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.audit.audit import audit
 from codeconvoy.orchestrator.audit.report import Report
-from codeconvoy.orchestrator.cli import INTERRUPTED, job_view, report, report_bug, set_up_output
+from codeconvoy.orchestrator.cli import INTERRUPTED, report, report_bug, set_up_output
 from codeconvoy.orchestrator.cli.boards import passing_board
 from codeconvoy.orchestrator.cli.commands.audit import show, sources_of
 from codeconvoy.orchestrator.cli.commands.up import FORCES, BrokerChoice
-from codeconvoy.orchestrator.cli.common import plain, stdout
-from codeconvoy.orchestrator.cli.job_view import Look
+from codeconvoy.orchestrator.cli.common import stdout
+from codeconvoy.orchestrator.cli.terminal.progress import progress, status_line
+from codeconvoy.orchestrator.cli.terminal.summary import summary
 from codeconvoy.orchestrator.cli.watching import follow
 from codeconvoy.orchestrator.demo.repository import download, make_repository, uncompilable
 from codeconvoy.orchestrator.fleet.connection import Connection, connect, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.local.local_fleet import (
     bring_up,
@@ -48,7 +50,7 @@ from codeconvoy.orchestrator.local.local_fleet import (
 )
 from codeconvoy.orchestrator.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.processes.stop_signals import on_signals, terminating
-from codeconvoy.orchestrator.views.results import files_changed, tests_of
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState
@@ -146,7 +148,7 @@ async def _run(
             if working.cancelled() or not working.done():
                 return INTERRUPTED
             job, problems = working.result()
-            _show_lacks(console, list(lacking(tests_of(job))))
+            _show_lacks(console, list(lacking(JobView(job).tests)))
             return 1 if problems else 0
 
 
@@ -196,7 +198,7 @@ async def _work(
     job_id = await submit(fleet, spec)
     console.print(f"Job {job_id}: {len(looked.files)} files, {len(looked.tasks)} tasks to begin with")
     job = await _follow(fleet, job_id, console)
-    for name, value in job_view.summary(job, now_ms()):
+    for name, value in summary(JobView(job), now_ms()):
         console.print(f"{name:<10}{value}", soft_wrap=True)
     console.print("\nAudit: comparing all files, events and commits with the log of proposals")
     audited = await audit(sources_of(fleet))
@@ -227,18 +229,17 @@ async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
     live = Live(console=console, auto_refresh=False, transient=True) if console.is_terminal else None
     said = 0.0
 
-    def show(before: Look | None, look: Look) -> None:
+    def show(before: JobView | None, view: JobView) -> None:
         nonlocal said
-        job = look.job
         if live is not None:
-            live.update(job_view.progress(look, now_ms(), ()), refresh=True)
+            live.update(progress(view, now_ms(), ()), refresh=True)
         elif time.monotonic() - said >= LINE_SECONDS:
             said = time.monotonic()
-            stages = ", ".join(f"{stage} {count}" for stage, count in job_view.unit_counts(job).items())
-            console.print(f"  {job_view.status_line(job, now_ms())} ({stages})", soft_wrap=True)
+            stages = ", ".join(f"{stage} {count}" for stage, count in view.unit_counts.items())
+            console.print(f"  {status_line(view, now_ms())} ({stages})", soft_wrap=True)
 
     with live or nullcontext():
-        return await follow(fleet, job_id, show, every_look=True)
+        return await follow(fleet, job_id, show, every_poll=True)
 
 
 def _missing(job: JobState, audited: Report) -> Iterator[str]:
@@ -253,7 +254,7 @@ def _missing(job: JobState, audited: Report) -> Iterator[str]:
         yield f"{reworked} conflicts resolved by rework, expected at least {LEAST_REWORKS}"
     if job.spec is None or job.published is None:
         return
-    changed = files_changed(job)
+    changed = JobView(job).files_changed
     for role in job.spec.pipeline.generate:
         if (count := len(changed.get(role, ()))) < LEAST_FILES:
             yield f"{role} changed {count} files, expected at least {LEAST_FILES}"

@@ -1,4 +1,8 @@
-"""Formats numbers for people, in a terminal and on the board."""
+"""Formats numbers and text for people, in a terminal and on the board."""
+
+SHORT_ID = 8
+"""Characters of a job's id that are shown where it is to be typed."""
+MAX_LINE_CHARS = 160
 
 
 def duration(seconds: float) -> str:
@@ -14,3 +18,14 @@ def duration(seconds: float) -> str:
 def counted(number: int, noun: str) -> str:
     """A number with its noun: 1 file, 2 files."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def plain(text: str) -> str:
+    """Text from elsewhere (a path, a reason, a model's words) that can't steer a terminal."""
+    return "".join(c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
+
+
+def short_line(text: str) -> str:
+    """Return the first line of a text for a terminal, cut to `MAX_LINE_CHARS`."""
+    line = plain(text).strip().partition("\n")[0]
+    return line if len(line) <= MAX_LINE_CHARS else line[: MAX_LINE_CHARS - 3] + "…"

@@ -14,14 +14,14 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.pull_requests.authors import Authors
 from codeconvoy.orchestrator.pull_requests.feedback import Feedback, reply_marker
 from codeconvoy.orchestrator.views.lookup import latest_tasks
-from codeconvoy.orchestrator.views.results import answer_of
+from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.schemas.results import PullRequestLink
-from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.forge.markdown import block, inline
 from codeconvoy.workers.forge.protocol import CommentKind
 from codeconvoy.workers.projection.protocol import Change, WorkspaceView
@@ -84,7 +84,7 @@ class PullRequestWork:
             parts = [f"{role} has made a change, which is pushed with {self.link.commit}:", "\n".join(titles)]
         else:
             parts = [f"{role} has changed nothing."]
-        if answer := answer_of(state).strip():
+        if answer := TaskView(job, state).answer.strip():
             parts.append(block(answer, _ANSWER_CHARS))
         if item.comment is None or item.comment.kind is not CommentKind.LINE:  # the reply is in no thread
             parts.insert(0, f"On the {inline(item.title, _LINE_CHARS)}:")
@@ -141,7 +141,7 @@ async def plan_fix(
         BadInput: no agent of the workspace can take a message.
     """
     latest = latest_tasks(work.jobs)
-    editors = {task_id for task_id, (_, state) in latest.items() if isinstance(state.task.work, EditWork)}
+    editors = {task_id for task_id, (_, state) in latest.items() if kind_of(state.task.work).takes_messages}
     changes = [change for change in work.changes if change.task_id in editors]
     if not changes:
         raise BadInput("PR", "no agent has written any of its changes", "Give a goal: convoy run --pr")

@@ -13,9 +13,9 @@ from math import gcd
 import msgspec
 
 from codeconvoy.schemas.job.state import NO_TURN, JobState
-from codeconvoy.schemas.job.work_kinds import lane_of
+from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.tasks import MergeWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 
 TURNS_HEADER = "first-turns"
@@ -57,7 +57,7 @@ def partition_for(job: JobState, task: Task, partitions: int) -> int | None:
     The key of a merge decides, because the detector dispatches merges, too, and knows no turns.
     """
     state = job.tasks.get(task.task_id)
-    if state is None or state.turn == NO_TURN or isinstance(task.work, MergeWork):
+    if state is None or state.turn == NO_TURN or kind_of(task.work).continues_round:
         return None
     return state.turn * _stride(partitions) % partitions if lane_of(task) == task.task_id else None
 

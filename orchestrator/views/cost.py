@@ -1,14 +1,15 @@
-"""Describes what a job and its model calls have cost."""
+"""Describes what a job and its model calls have cost. `schemas/job/cost.py` decides that."""
 
 from codeconvoy.orchestrator.fleet.wording import counted
-from codeconvoy.schemas.budget import NANO, dollars, has_cap, of_budget
+from codeconvoy.schemas.budget import NANO, dollars, of_budget
 from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState
 
 
 def budget_line(job: JobState) -> str:
     """What is spent of a job's budget, with what calls in flight may cost; empty where it has none."""
-    if job.spec is None or not has_cap(job.spec.budget):
+    if job.spec is None or not has_ledger(job):
         return ""
     ledger = job.ledger
     parts = [of_budget(ledger.spent, job.spec.budget)]

@@ -7,7 +7,6 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.earlier_votes import veto_in
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.voting import awaits_vote, ballots_of
-from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import PERSON, Ballot
 
 
@@ -46,7 +45,7 @@ def open_decisions(job: JobState) -> list[OpenDecision]:
             work.reply,
         )
         for task_id, state in job.tasks.items()
-        if awaits_vote(state) and isinstance(work := state.task.work, ReviewWork)
+        if awaits_vote(state) and (work := state.task.review) is not None
     ]
 
 
@@ -70,7 +69,7 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
 
 def votes_on(job: JobState, state: TaskState) -> tuple[Ballot, ...]:
     """Return all votes on an author's proposals, oldest first. For a voter: those it saw, and its own."""
-    if isinstance(work := state.task.work, ReviewWork):
+    if (work := state.task.review) is not None:
         return (*work.ballots, *ballots_of([state]))
     return ballots_of(one for one in job.tasks.values() if one.author == state.task.task_id)
 

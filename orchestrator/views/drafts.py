@@ -28,37 +28,28 @@ class Patch:
     """Files that could not be kept, with the reason."""
 
 
-async def patch_of(fleet: Fleet, task: Task) -> Patch:
-    """Return the last draft of a task as a patch.
+async def patch_of(fleet: Fleet, state: TaskState) -> Patch:
+    """Return the change that a reviewer votes on, or else the last draft of the task.
 
     Raises:
-        BadInput: it has none.
+        BadInput: the task has no draft.
     """
+    task = state.task
+    if task.review is not None:
+        return await _reviewed_patch(fleet, state, task.review)
     draft, left_out = await read_draft(fleet, task)
     diff = await diff_of(FileReader(fleet.workspaces(), fleet.cache), task.workspace, draft)
     missing = {file.path: file.reason for file in left_out if not file.patch}
     return Patch(diff + b"".join(file.patch for file in left_out), missing)
 
 
-async def reviewed_patch(fleet: Fleet, state: TaskState) -> Patch:
-    """Return the change that a reviewer or an arbiter votes on."""
-    files, task, work = fleet.files(), state.task, state.task.work
-    assert isinstance(work, ReviewWork), "only a review has one"
+async def _reviewed_patch(fleet: Fleet, state: TaskState, work: ReviewWork) -> Patch:
+    files, task = fleet.files(), state.task
     if work.held is None:
         change = await change_of_file(files, task, work.since, state.change or task.after)
         return Patch(change.diff.encode(), {})
     proposed = await HeldProposals(files, fleet.records()).read(task.workspace, work.held)
     return Patch(await diff_of(files, task.workspace, proposed), {})
-
-
-async def draft_of(fleet: Fleet, task: Task) -> Proposed:
-    """The last draft of a task.
-
-    Raises:
-        BadInput: it has none.
-    """
-    draft, _ = await read_draft(fleet, task)
-    return draft
 
 
 async def command_for_draft(fleet: Fleet, task: Task) -> str:

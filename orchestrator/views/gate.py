@@ -1,13 +1,14 @@
 """Reads the gate of a job's workspace, for views of the job."""
 
-from typing import Any
-
-from msgspec.structs import asdict
-
+from codeconvoy.orchestrator.fleet.wording import counted, plain
+from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.workspace.state import GateState
+from codeconvoy.schemas.workspace.state import GateState, RunningCheck
 from codeconvoy.workers.projection.protocol import Workspaces
+
+NAMES_SHOWN = 3
 
 
 async def read_gate(workspaces: Workspaces, job: JobState) -> GateState | None:
@@ -21,21 +22,6 @@ async def read_gate(workspaces: Workspaces, job: JobState) -> GateState | None:
     return view.gate if view is not None else None
 
 
-def gate_json(gate: GateState | None) -> dict[str, Any] | None:
-    """Return a gate as plain values. Times are in milliseconds since the epoch."""
-    if gate is None:
-        return None
-    return {
-        "queue": [asdict(entry) for entry in gate.queue],
-        "running": [{"head": run.head, "tasks": run.tasks, "since": run.since} for run in gate.running],
-        "green": gate.green,
-        "red": gate.red,
-        "runs": gate.runs,
-        "flaky": gate.flaky,
-        "flaky_tests": gate.flaky_tests,
-    }
-
-
 def queue_places(gate: GateState | None) -> dict[str, str]:
     """Return what each queued task waits for, by its id."""
     if gate is None:
@@ -46,3 +32,11 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
         + ", being checked" * (entry.task_id in checked)
         for place, entry in enumerate(gate.queue, 1)
     }
+
+
+def describe_run(job: JobState, run: RunningCheck) -> str:
+    """Describe a running check by the proposals in it."""
+    if not run.tasks:
+        return f"checking change {run.head}"
+    names = [plain(label_of(job.tasks[task])) if task in job.tasks else "another job's" for task in run.tasks]
+    return f"checking {counted(len(names), 'proposal')} ({first_names(names, NAMES_SHOWN)})"

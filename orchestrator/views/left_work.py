@@ -7,32 +7,40 @@ from contextlib import suppress
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.tasks import EditWork, PublishWork
+from codeconvoy.schemas.results import Published
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 
 MAX_DRAFTS = 5
 DRAFT_SECONDS = 30.0
 """For stopped agents to store their drafts, and for reading them."""
-_ID_CHARS = 8
 
 
 def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
     """Yield a label and a command for each way to go on with an ended job as a whole."""
     if not job.ended or job.spec is None or job.refusal is not None:
         return
-    short = job.job_id[:_ID_CHARS]
+    short = job.job_id[:SHORT_ID]
     if job.status is not JobStatus.SUCCEEDED or any(
         one.stage is not Stage.DONE for one in job.units.values()
     ):
         budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
         yield "continue", f"convoy retry {short}{budget}"
-    publishing = [one for one in job.tasks.values() if isinstance(one.task.work, PublishWork)]
+    publishing = [one for one in job.tasks.values() if kind_of(one.task.work).result is Published]
     last = max(publishing, key=lambda one: one.number, default=None)
     if job.tally.changes and (last is None or last.status is not TaskStatus.DONE):
         yield "publish", f"convoy publish {short}"
+
+
+def may_have_draft(fleet: Fleet, state: TaskState) -> bool:
+    """Return whether a task is a coding agent's, and has ended without landing its edits."""
+    role = fleet.roles.get(state.task.role)
+    leaves_drafts = kind_of(state.task.work).takes_messages and (role is None or not role.needs_path)
+    return leaves_drafts and state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED)
 
 
 async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, str]]:
@@ -43,10 +51,8 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
     stopped = [
         state
         for state in job.tasks.values()
-        if state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED)
-        and isinstance(state.task.work, EditWork)
+        if may_have_draft(fleet, state)
         and not (state.is_blocked or state.queued)  # the gate's summary names the queued ones
-        and not ((role := fleet.roles.get(state.task.role)) and role.needs_path)
     ]
     found: list[tuple[TaskState, str]] = []
     if not stopped:
@@ -60,7 +66,7 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
                 await activities.wait_until_ended([state.task.task_id])
                 with suppress(BadInput):  # it has no draft
                     if command := await command_for_draft(fleet, state.task):
-                        found.append((state, command.format(task=state.task.task_id[:_ID_CHARS])))
+                        found.append((state, command.format(task=state.task.task_id[:SHORT_ID])))
                 if len(found) == MAX_DRAFTS:
                     break
     return found

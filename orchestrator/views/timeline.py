@@ -1,30 +1,16 @@
 """Derives from the facts of a job what each task did when, and why it waited."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from codeconvoy.orchestrator.views.results import awaited_by
+from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Phase, wait_of
+from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
-from codeconvoy.schemas.tasks import AddTestsWork
 
-NO_WORKER_YET = "waits for a worker to start it"
 SHORTEST_WAIT_MS = 1_000
 """A shorter time between the dispatch of a round and its start is not shown as a wait."""
-
-
-class Phase(StrEnum):
-    """What an open task is doing."""
-
-    WORKING = "working"
-    WAITING = "waiting"
-    PERSON = "needs you"
-    REVIEW = "in review"
-    MERGING = "merging"
-    GATE = "at the gate"
 
 
 class MarkKind(StrEnum):
@@ -74,28 +60,7 @@ class TaskHistory:
     """The cost that the task's results have reported. A round without a result reports none."""
 
 
-_PHASES: Mapping[TaskStatus, tuple[Phase, str]] = {
-    TaskStatus.MERGING: (Phase.MERGING, ""),
-    TaskStatus.QUEUED: (Phase.GATE, ""),
-    TaskStatus.HELD: (Phase.REVIEW, ""),
-    TaskStatus.LAST_CALL: (Phase.WAITING, "its deadline has passed"),
-    TaskStatus.VOIDED: (Phase.WAITING, "its round is being stopped"),
-    TaskStatus.ASKING: (Phase.PERSON, "asks a question"),
-}
 _NEW_TRY = (TaskStatus.DISPATCHED, TaskStatus.WAITING, TaskStatus.HUMAN)
-
-
-def phase_of(job: JobState, state: TaskState) -> tuple[Phase, str]:
-    """Return the phase of an open task, and the reason if it waits or is delayed."""
-    match state.status:
-        case TaskStatus.DISPATCHED:
-            delays = (one.reason for one in reversed(state.troubles) if one.round == state.task.round)
-            return Phase.WORKING, next(delays, "")
-        case TaskStatus.WAITING:
-            return Phase.WAITING, awaited_by(job, state) or "waits for a free agent"
-        case TaskStatus.HUMAN:
-            return Phase.PERSON, "the vote is split" if awaits_vote(state) else "has a conflict"
-    return _PHASES[state.status]
 
 
 class Timeline:
@@ -104,7 +69,7 @@ class Timeline:
     def __init__(self, job_id: str) -> None:
         self.job = JobState(job_id=job_id)
         self.tasks: dict[str, TaskHistory] = {}
-        self._held_usd: dict[str, float] = {}
+        self._reported_usd: dict[str, float] = {}
 
     def add(self, fact: JobFact) -> None:
         """Fold the next fact of the job's log."""
@@ -120,14 +85,18 @@ class Timeline:
     def _move(self, history: TaskHistory, old: TaskState | None, new: TaskState) -> None:
         at, spans = self.job.updated_at, history.spans
         is_same = old is not None and (old.status, old.task.round) == (new.status, new.task.round)
+        wait = wait_of(self.job, new)
+        why = wait.reason if wait else ""
         if is_same:
-            if new.status is TaskStatus.DISPATCHED and (why := phase_of(self.job, new)[1]):
+            if new.status is TaskStatus.DISPATCHED and why:
                 spans[-1] = replace(spans[-1], why=why)
             return
         if spans and spans[-1].end is None:
             spans[-1] = replace(spans[-1], end=at)
         if new.status.is_open:
-            spans.append(PhaseSpan(*phase_of(self.job, new), new.task.round, at))
+            # The answer to a round has the time at which its wait for a worker ended.
+            phase = wait.phase if wait and new.status is not TaskStatus.DISPATCHED else Phase.WORKING
+            spans.append(PhaseSpan(phase, why, new.task.round, at))
         if new.status is TaskStatus.FAILED:
             history.marks.append(RoundMark(MarkKind.FAILED, at, new.reason))
         elif old is not None and _was_sent_back(old, new):
@@ -137,12 +106,10 @@ class Timeline:
         if fact.changed:
             landed = RoundMark(MarkKind.LANDED, self.job.updated_at, fact.summary, fact.answer.change)
             history.marks.append(landed)
-        # An accepted proposal lands in a round of its own, and repeats the usage that it was held with.
-        if fact.usage is not None and old.acceptance is None:
-            # A tester's proposal includes the author's.
-            included = self._held_usd.get(old.author, 0) if isinstance(old.task.work, AddTestsWork) else 0
-            history.usd += max(0, fact.usage.cost_usd - included)
-            self._held_usd[fact.task_id] = fact.usage.cost_usd
+        author_usd = self._reported_usd.get(old.author, 0.0)
+        if fact.usage is not None and (usd := round_cost(old, fact.usage, author_usd)) is not None:
+            history.usd += usd
+            self._reported_usd[fact.task_id] = fact.usage.cost_usd
         for index, span in enumerate(history.spans if fact.seconds else ()):
             if span.phase is Phase.WORKING and span.round == fact.round and span.end is not None:
                 history.spans[index : index + 1] = span.started_at(span.end - round(1000 * fact.seconds))

@@ -20,6 +20,7 @@ from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.acceptance import advance_acceptance, on_held
+from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.earlier_votes import after_round
 from codeconvoy.schemas.job.ends import end_by_budget, end_if_over, give_up, on_close_answered
@@ -73,7 +74,7 @@ from codeconvoy.schemas.results import (
     Tested,
     Worked,
 )
-from codeconvoy.schemas.tasks import AddTestsWork, EarlierProposal, TestWork
+from codeconvoy.schemas.tasks import EarlierProposal, TestWork
 from codeconvoy.schemas.votes import PERSON
 
 
@@ -211,13 +212,12 @@ def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
 
 def _count_cost(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:
     """Add up what rounds have cost. Only a job with a budget has a ledger, but each pull request needs it."""
-    is_accepted = state.acceptance is not None and state.acceptance.approval is not None
-    is_proposed_again = is_accepted or state.strategy is Strategy.LAST_WRITER_WINS
-    if step.spec.pull_request is None or fact.usage is None or is_proposed_again:
+    if step.spec.pull_request is None or fact.usage is None:
         return state
-    # A tester's proposal extends the author's, and reports the cost of both.
-    counted = step.tasks[state.author].usd if isinstance(state.task.work, AddTestsWork) else 0.0
-    step.change(usd=step.job.usd + max(0.0, fact.usage.cost_usd - counted))
+    author_usd = step.tasks[state.author].usd if state.author else 0.0
+    if (usd := round_cost(state, fact.usage, author_usd)) is None:
+        return state
+    step.change(usd=step.job.usd + usd)
     return msgspec.structs.replace(state, usd=fact.usage.cost_usd)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.orchestrator.views.results import open_questions
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.results import Reviewed
 from tests.support.agent_jobs import FILES, KEY, Place
 from tests.support.agent_model import perform, prompts_in, results
@@ -91,7 +91,7 @@ def test_a_team_takes_a_goal_to_a_green_branch(
                     budget={"usd": 50},
                 )
             )
-            fleet.wait_job(job_id, lambda job: bool(open_questions(job)), "an agent asks")
+            fleet.wait_job(job_id, lambda job: bool(JobView(job).questions), "an agent asks")
             assert "Which?" in fleet.convoy("task", "show", "store").good().out
             fleet.convoy("answer", "store", "RUN echo sqlite >> store\nSAY Done").good()
 

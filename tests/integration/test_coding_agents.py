@@ -15,7 +15,7 @@ import pytest
 from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet import fleet as connected
 from codeconvoy.orchestrator.job_file.loading import load
-from codeconvoy.orchestrator.views.drafts import draft_of
+from codeconvoy.orchestrator.views.drafts import read_draft
 from codeconvoy.schemas.commands import AnswerCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
@@ -217,14 +217,14 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
     states = {name: state_of(job, f"kept-{name}") for name in BAD}
     for name, (task_id, how, found) in states.items():
         assert how is TaskStatus.FAILED and BAD[name][1] in found, found
-        draft = fleet.ask(partial(draft_of, task=job.tasks[task_id].task))
+        draft = fleet.ask(partial(read_draft, task=job.tasks[task_id].task))[0]
         assert f"kept-{name}.txt" in [edit.path for edit in draft.edits]
     assert "left out: kept-token: " in fleet.convoy("task", "rescue", states["failed"][0]).good().out
     job = fleet.ended(silent)
     for role in SILENT:
         task_id, _, found = state_of(job, role)
         assert "is stuck" in found, found
-        (edit,) = fleet.ask(partial(draft_of, task=job.tasks[task_id].task)).edits
+        (edit,) = fleet.ask(partial(read_draft, task=job.tasks[task_id].task))[0].edits
         assert edit.content is not None and edit.content.count(NUDGE.encode()) == 1, "it is asked once"
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.views.results import open_conflicts
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.events import ConflictResolved, Event, Strategy
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
 from tests.support.git_repos import git, repository, tree_of
@@ -204,7 +204,7 @@ def test_a_conflict_that_waits_for_a_merger_says_so(running: Running, tmp_path: 
     job_id = fleet.submit(job)
     until(lambda: "waits.py" in model.asked, "the merger is asked")
     waits = {"waits.py": Strategy.SEMANTIC}
-    state = fleet.wait_job(job_id, lambda job: open_conflicts(job) == waits, "the job knows who merges")
+    state = fleet.wait_job(job_id, lambda job: JobView(job).conflicts == waits, "the job knows who merges")
     [merge] = [task.merge for task in state.tasks.values() if task.merge is not None]
     assert [one.strategy for one in merge.tried] == [Strategy.THREE_WAY]
     model.may_answer.set()

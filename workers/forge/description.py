@@ -3,9 +3,10 @@
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.schemas.budget import dollars, has_cap
+from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.cost import has_ledger, job_cost
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.voting import ballots_of
 from codeconvoy.schemas.job_facts import JobStatus
@@ -152,8 +153,8 @@ class WorkspaceReport:
         return f"\n\n**The work weakens tests or the check:**\n\n{_listed(lines)}" if lines else ""
 
     def _cost(self) -> str:
-        exact = [job for job in self.jobs if has_cap(_spec_of(job).budget)]
-        usd = sum(job.ledger.total.usd if has_cap(_spec_of(job).budget) else job.usd for job in self.jobs)
+        exact = [job for job in self.jobs if has_ledger(job)]
+        usd = sum(job_cost(job, job.usd) for job in self.jobs)
         jobs = f"{len(self.jobs)} job{'s' * (len(self.jobs) > 1)}"
         if not usd:
             return f"No cost was reported in {jobs}."

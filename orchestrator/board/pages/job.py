@@ -3,19 +3,21 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.board.pages.lanes import LaneSources, TaskLane, read_lane, read_sources
-from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, needs_of_job
-from codeconvoy.orchestrator.board.text import job_title
+from codeconvoy.orchestrator.board.pages.lanes import read_lane, read_view
 from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
+from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.drafts import rescue_id
-from codeconvoy.orchestrator.views.gate import read_gate
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import MarkKind
+from codeconvoy.orchestrator.views.titles import job_title
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.preflight import is_preflight
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStatus
-from codeconvoy.schemas.results import Checked
-from codeconvoy.schemas.tasks import CheckWork, EditWork, PlanWork
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.results import Checked, Planned
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.projection.protocol import Change
 
@@ -56,28 +58,28 @@ async def show(visit: Visit) -> PageView:
     assert job.spec is not None, "checked by the visit"
     if (chosen := visit.given.get("tasks", "all")) not in FILTERS:
         raise BadInput("tasks", f"it can't be {chosen!r}", f"Give one of: {', '.join(FILTERS)}")
-    gate = await read_gate(fleet.workspaces(), job)
-    sources, changes = await read_sources(visit, job, gate), await _read_changes(visit, job)
+    view, changes = await read_view(visit, job), await _read_changes(visit, job)
+    gate = view.observed.gate
     continued = continuations(await visit.jobs()) if job.ended else {}
     states = sorted(filter(_has_lane, job.tasks.values()), key=lambda state: _place_of(job, state))
     listed = list(filter(FILTERS[chosen], states))
     paged = Paged.of(len(listed), LANES_PER_PAGE, visit.number("page", 1))
     change_page = Paged.of(len(changes), CHANGES_PER_PAGE, visit.number("changes", 1))
-    green, landed_at = _last_green(job, gate), _landing_times(sources, changes)
-    lanes = [await read_lane(visit, sources, state) for state in listed[paged.first : paged.end]]
+    green, landed_at = _last_green(job, gate), _landing_times(view, changes)
+    lanes = [await read_lane(visit, view, state) for state in listed[paged.first : paged.end]]
     axis = TimeAxis(job.submitted_at, job.updated_at if job.ended else max(job.updated_at, fleet.now()))
     values = {
         "job": job,
-        "needs": await needs_of_job(visit, job, continued),
+        "needs": await read_attention(fleet, job, continued),
         "max_failed": MAX_FAILED,
         "continued_by": continued.get(job.job_id),
-        "usd": sources.usd,
+        "view": view,
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
         "axis": axis,
         "lanes": lanes,
         "dependencies": _dependencies(lanes),
-        "is_complete": sources.is_complete,
+        "is_complete": view.has_whole_history,
         "paged": paged,
         "chosen": chosen,
         "counts": {name: sum(map(test, states)) for name, test in FILTERS.items()},
@@ -88,10 +90,10 @@ async def show(visit: Visit) -> PageView:
         "dots": {round(2 * axis.x(at)): (number, at) for number, at in landed_at.items()}.values(),
         "green": green,
         "green_at": max((at for number, at in landed_at.items() if number <= green), default=None),
-        "shared": _shared_files(sources, changes),
+        "shared": _shared_files(view, changes),
         "max_shared": MAX_SHARED_FILES,
     }
-    is_quiet = job.ended and sources.is_complete
+    is_quiet = job.ended and view.has_whole_history
     return PageView("job.html", job_title(job), values, QUIET_SECONDS if is_quiet else LIVE_SECONDS)
 
 
@@ -116,11 +118,11 @@ def _place_of(job: JobState, state: TaskState) -> tuple[int, int]:
     if (unit := job.units.get(state.unit)) is not None:
         return unit.number, state.number
     work = state.task.work
-    is_first = isinstance(work, PlanWork) or (isinstance(work, CheckWork) and work.is_preflight)
+    is_first = kind_of(work).result is Planned or is_preflight(work)
     return -1 if is_first else len(job.units), state.number
 
 
-def _dependencies(lanes: Sequence[TaskLane]) -> list[tuple[int | None, int, int]]:
+def _dependencies(lanes: Sequence[TaskView]) -> list[tuple[int | None, int, int]]:
     """Return when each need has ended, its row, and the row of the task that needs it."""
     rows = {lane.state.task.task_id: row for row, lane in enumerate(lanes) if lane.spans}
     return [
@@ -139,20 +141,20 @@ def _last_green(job: JobState, gate: GateState | None) -> int:
     return max((one.snapshot for one in results if isinstance(one, Checked) and one.passed), default=-1)
 
 
-def _landing_times(sources: LaneSources, changes: Sequence[Change]) -> Mapping[int, int]:
+def _landing_times(view: JobView, changes: Sequence[Change]) -> Mapping[int, int]:
     """Return when each change has landed. Of other jobs' changes, only the time of the proposal is known."""
-    marks = (mark for history in sources.timeline.tasks.values() for mark in history.marks)
+    marks = (mark for task in view.tasks for mark in task.marks)
     own = {mark.change: mark.at for mark in marks if mark.kind is MarkKind.LANDED}
     return {change.number: own.get(change.number, change.timestamp) for change in changes}
 
 
-def _shared_files(sources: LaneSources, changes: Sequence[Change]) -> list[tuple[str, bool, list[TaskState]]]:
+def _shared_files(view: JobView, changes: Sequence[Change]) -> list[tuple[str, bool, list[TaskState]]]:
     """Return the files that several tasks have changed or are editing: path, whether it has landed, tasks."""
     landed = {file.path for change in changes for file in change.files if file.after is not None}
     tasks: dict[str, list[TaskState]] = {}
-    for task_id, state in sources.job.tasks.items():
-        if isinstance(state.task.work, EditWork):
-            activity = sources.activities.get(task_id)
+    for task_id, state in view.job.tasks.items():
+        if kind_of(state.task.work).takes_messages:
+            activity = view.observed.activities.get(task_id)
             named = (state.task.path,) if state.task.path and state.status.is_open else ()
             for path in {*state.changed, *named, *(activity.files if activity else ())}:
                 tasks.setdefault(path, []).append(state)

@@ -2,9 +2,10 @@
 
 from functools import partial
 
-from codeconvoy.orchestrator.board.pages.needs import MAX_FAILED, needs_of_job
 from codeconvoy.orchestrator.board.visit import QUIET_SECONDS, Paged, PageView, Visit
+from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations
 
 JOBS_PER_PAGE = 50
@@ -18,7 +19,7 @@ async def show(visit: Visit) -> PageView:
     jobs, fleet = await visit.jobs(), visit.fleet
     continued, since = continuations(jobs), fleet.now() - RECENT_MS
     recent = [job for job in jobs if job.spec and (not job.ended or job.updated_at > since)]
-    needs = [found for job in recent if (found := await needs_of_job(visit, job, continued))]
+    needs = [found for job in recent if (found := await read_attention(fleet, job, continued))]
     conflicts = await visit.session.cached(
         "conflicts", visit.offsets.workspaces, partial(conflicts_without_job, fleet)
     )
@@ -29,7 +30,7 @@ async def show(visit: Visit) -> PageView:
         "other_conflicts": conflicts,
         "count": count,
         "max_failed": MAX_FAILED,
-        "jobs": sorted(jobs, key=lambda job: job.ended)[paged.first : paged.end],
+        "jobs": [JobView(job) for job in sorted(jobs, key=lambda job: job.ended)[paged.first : paged.end]],
         "paged": paged,
     }
     seconds = QUIET_SECONDS if all(job.ended for job in jobs) else CLOCK_SECONDS

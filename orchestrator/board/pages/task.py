@@ -5,22 +5,22 @@ from functools import partial
 
 from codeconvoy.orchestrator.board.diffs import FileDiff, file_diff, split_diff
 from codeconvoy.orchestrator.board.pages.change import read_diff, shown_diffs
-from codeconvoy.orchestrator.board.pages.lanes import read_lane, read_sources
-from codeconvoy.orchestrator.board.pages.needs import can_rescue, is_rescued
-from codeconvoy.orchestrator.board.text import task_title, terminal_text
+from codeconvoy.orchestrator.board.pages.lanes import read_lane, read_view
+from codeconvoy.orchestrator.board.text import terminal_text
 from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.history.conversations import turns_of
+from codeconvoy.orchestrator.views.attention import is_rescued
 from codeconvoy.orchestrator.views.conflicts import waits
-from codeconvoy.orchestrator.views.decisions import open_decisions, votes_on
-from codeconvoy.orchestrator.views.drafts import patch_of, reviewed_patch
-from codeconvoy.orchestrator.views.gate import read_gate
+from codeconvoy.orchestrator.views.drafts import patch_of
+from codeconvoy.orchestrator.views.left_work import may_have_draft
 from codeconvoy.orchestrator.views.lookup import continuations
-from codeconvoy.orchestrator.views.results import answer_of
+from codeconvoy.orchestrator.views.titles import task_title
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.voting import ballots_of
-from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
@@ -37,7 +37,7 @@ async def show(visit: Visit) -> PageView:
     """Read the page of a task."""
     (job, state), fleet = await visit.task(), visit.fleet
     task = state.task
-    sources = await read_sources(visit, job, await read_gate(fleet.workspaces(), job))
+    view = await read_view(visit, job)
     transcript, _ = await fleet.prompts().transcript(task.workspace, task.task_id)
     entries = conversation_of(task, transcript, fleet.redact)
     paged = Paged.of(len(entries), ENTRIES_PER_PAGE, visit.number("entries", 1))  # counted from the end
@@ -56,22 +56,22 @@ async def show(visit: Visit) -> PageView:
         )
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
-    lane = await read_lane(visit, sources, state)
+    lane = await read_lane(visit, view, state)
     steps = [
         *((mark.at, mark.kind, mark.text) for mark in lane.marks),
         *((span.start, span.phase, span.why) for span in lane.spans),
     ]
-    is_author = isinstance(task.work, EditWork)
+    is_author = kind_of(task.work).takes_messages
     values = {
         "job": job,
         "state": state,
         "lane": lane,
         "history": sorted(steps, key=lambda step: step[0]),
-        "activity": sources.activities.get(task.task_id),
-        "answer": answer_of(state),
-        "decisions": [one for one in open_decisions(job) if task.task_id in (one.task_id, one.author)],
+        "activity": lane.activity,
+        "answer": lane.answer,
+        "decisions": [one for one in view.decisions if task.task_id in (one.task_id, one.author)],
         "has_conflict": waits(state),
-        "votes": votes_on(job, state) or _votes_on_file(job, state),
+        "votes": lane.votes or _votes_on_file(job, state),
         "entries": entries[len(entries) - paged.end : len(entries) - paged.first],
         "paged": paged,
         "has_transcript": bool(transcript),
@@ -80,12 +80,12 @@ async def show(visit: Visit) -> PageView:
         "outputs": outputs,
         "unread": unread,
         "takes_messages": is_author and state.status not in (TaskStatus.CANCELLED, TaskStatus.SKIPPED),
-        "can_rescue": can_rescue(visit, state)
+        "can_rescue": may_have_draft(fleet, state)
         and any(not number for _, number, _ in diffs)
-        and not await is_rescued(visit, state),
+        and not await is_rescued(fleet, state),
         "continued_by": continued.get(task.task_id) or continued.get(job.job_id),
     }
-    is_quiet = not state.status.is_open and sources.is_complete and not unread
+    is_quiet = not state.status.is_open and view.has_whole_history and not unread
     return PageView("task.html", task_title(state), values, QUIET_SECONDS if is_quiet else LIVE_SECONDS)
 
 
@@ -118,7 +118,7 @@ async def _read_diffs(
 ) -> list[tuple[str, int, Sequence[FileDiff]]]:
     """Return the diffs of a task's draft and changes: a title, the change's number or 0, and the files."""
     task, found = state.task, list[tuple[str, int, Sequence[FileDiff]]]()
-    is_review = isinstance(task.work, ReviewWork)
+    is_review = task.review is not None
     if is_review or state.status is not TaskStatus.DONE:
         files = await visit.from_log(("draft", task.task_id), version, partial(_read_draft, visit, state))
         if files:
@@ -137,10 +137,8 @@ async def _read_diffs(
 
 
 async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
-    fleet = visit.fleet
     try:
-        is_review = isinstance(state.task.work, ReviewWork)
-        patch = await (reviewed_patch(fleet, state) if is_review else patch_of(fleet, state.task))
+        patch = await patch_of(visit.fleet, state)
     except BadInput:  # it has none
         return ()
     lacking = (file_diff(path, "", f"not kept: {reason}") for path, reason in patch.missing.items())

@@ -4,9 +4,10 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.cli.common import Output, OutputOption, plain, print_json, stdout
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.operations.rights import commands, grants
 from codeconvoy.schemas.topics import Topics
 

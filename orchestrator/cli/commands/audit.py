@@ -9,16 +9,9 @@ from rich.table import Table
 from codeconvoy.orchestrator.audit.audit import Sources, audit
 from codeconvoy.orchestrator.audit.report import Check, Report
 from codeconvoy.orchestrator.cli.arguments import given_job
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    plain,
-    print_json,
-    stderr,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stderr, stdout, with_fleet
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 

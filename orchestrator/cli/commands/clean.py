@@ -9,13 +9,13 @@ from rich.filesize import decimal
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
-    counted,
     print_json,
     print_note,
     print_table,
     with_fleet,
 )
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.local.data_directory import HISTORY, foreign_history, is_up, locked_data
 from codeconvoy.orchestrator.local.disk_use import (
     CacheNeeds,

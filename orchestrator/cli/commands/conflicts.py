@@ -11,12 +11,10 @@ import typer
 
 from codeconvoy.orchestrator.actions.resolve import Choice, choose, resolve_as, take
 from codeconvoy.orchestrator.cli.common import (
-    SHORT_ID,
     Output,
     OutputOption,
     first_line,
     not_empty,
-    plain,
     print_json,
     print_table,
     stdout,
@@ -26,6 +24,7 @@ from codeconvoy.orchestrator.cli.common import (
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.views.conflict_sides import (
     Opened,
     Side,

@@ -6,19 +6,13 @@ import typer
 
 from codeconvoy.orchestrator.actions.vote import cast_vote
 from codeconvoy.orchestrator.cli.arguments import TaskArgument
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    plain,
-    print_json,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
 from codeconvoy.orchestrator.views.lookup import find_task
-from codeconvoy.orchestrator.views.results import short_goal
+from codeconvoy.orchestrator.views.titles import short_goal
 
 Comment = Annotated[
     str, typer.Argument(help="Your reason, which is stored with the vote.", show_default=False)

@@ -10,7 +10,6 @@ import typer
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
-    plain,
     print_json,
     print_table,
     stderr,
@@ -18,6 +17,7 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.operations.dead_letters import Letter, letters, retry, skip
 from codeconvoy.schemas.errors import BadInput
 

@@ -6,16 +6,10 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    plain,
-    print_json,
-    print_table,
-    stdout,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, print_table, stdout
 from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.operations.doctor import ability, examine
 from codeconvoy.orchestrator.operations.findings import Grade
 

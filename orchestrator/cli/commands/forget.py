@@ -13,9 +13,7 @@ import typer
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
-    counted,
     not_empty,
-    plain,
     print_json,
     print_note,
     stderr,
@@ -25,6 +23,7 @@ from codeconvoy.orchestrator.cli.common import (
 from codeconvoy.orchestrator.fleet.connection import find_connection, kafka_settings
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.local.data_directory import is_up, locked_data
 from codeconvoy.orchestrator.local.disk_use import cached_entries, clean_cache, needs_of, remove_logs
 from codeconvoy.orchestrator.local.leases import has_history, lease

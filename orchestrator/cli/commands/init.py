@@ -22,11 +22,12 @@ from codeconvoy.orchestrator.cli.arguments import (
     UncommittedOption,
 )
 from codeconvoy.orchestrator.cli.command_text import printed_log, readable
-from codeconvoy.orchestrator.cli.common import plain, stderr, stdout
+from codeconvoy.orchestrator.cli.common import stderr, stdout
 from codeconvoy.orchestrator.cli.init_detection import with_services_and_hooks
 from codeconvoy.orchestrator.cli.starting_point import starting_point
 from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.job_file.loading import check_reporting, problems, spec_of_goals
 from codeconvoy.orchestrator.project.defaults import FILE_NAME, JobDefaults, read_defaults, render_defaults
 from codeconvoy.orchestrator.project.kinds import detect_kinds

@@ -8,18 +8,11 @@ import msgspec
 import typer
 
 from codeconvoy.orchestrator.cli.arguments import AtOption, WorkspaceOption
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    plain,
-    print_json,
-    stdout,
-    text_json,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout, text_json, with_fleet
 from codeconvoy.orchestrator.cli.terminal.file_events import describe
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.history.history import change_at, events_of, locate, versions_of, with_contents
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import (

@@ -5,7 +5,6 @@ from typing import Annotated
 import typer
 
 from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.cli import job_view
 from codeconvoy.orchestrator.cli.arguments import (
     JobArgument,
     JobId,
@@ -13,18 +12,21 @@ from codeconvoy.orchestrator.cli.arguments import (
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
-    duration,
-    plain,
     print_json,
     print_table,
     stderr,
     with_fleet,
 )
+from codeconvoy.orchestrator.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.cli.watching import show_to_end, watch_job
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.wording import duration, plain
+from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.cost import budget_line
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job
-from codeconvoy.orchestrator.views.results import goal_of, short_goal
+from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 
@@ -52,26 +54,28 @@ def jobs(output: OutputOption = Output.TEXT) -> None:
     """
 
     async def work(fleet: Fleet) -> None:
-        found = await fleet.jobs().jobs()
+        found = [JobView(job) for job in await fleet.jobs().jobs()]
         if output is Output.JSON:
-            print_json([job_view.as_json(job, now_ms()) for job in found])
+            print_json([job_json(view, now_ms()) for view in found])
             return
-        length = job_view.unique_length([job.job_id for job in found])
-        rows = [
-            (
-                job.job_id[:length],
-                str(job.status),
-                duration(job_view.elapsed_seconds(job, now_ms())),
-                str(job.tally.changes),
-                str(job.tally.conflicts),
-                job_view.budget_line(job) or "–",
-                plain(short_goal(goal_of(job.spec))) if job.spec else "",
-            )
-            for job in found
-        ]
+        length = unique_length([view.job.job_id for view in found])
+        rows = [_row(view, length) for view in found]
         print_table(("job", "status", "elapsed", "changes", "conflicts", "spent", "goal"), rows)
 
     with_fleet(work)
+
+
+def _row(view: JobView, id_length: int) -> tuple[str, ...]:
+    job = view.job
+    return (
+        job.job_id[:id_length],
+        str(job.status),
+        duration(view.elapsed_seconds(now_ms())),
+        str(job.tally.changes),
+        str(job.tally.conflicts),
+        budget_line(job) or "–",
+        plain(short_goal(goal_of(job.spec))) if job.spec else "",
+    )
 
 
 def cancel_job(

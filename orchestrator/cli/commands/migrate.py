@@ -11,19 +11,12 @@ from typing import Annotated
 import typer
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    counted,
-    plain,
-    print_json,
-    stderr,
-    stdout,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stderr, stdout
 from codeconvoy.orchestrator.fleet.connection import connect, find_connection, kafka_settings, read_connection
 from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes, remember_migration
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import PREFIX_PATTERN, Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.local.local_fleet import bring_up, only_here, settings_at
 from codeconvoy.orchestrator.migration.migrate import Migration
 from codeconvoy.orchestrator.migration.old_records import OldCodec

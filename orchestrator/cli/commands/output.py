@@ -8,22 +8,16 @@ import typer
 
 from codeconvoy.orchestrator.cli.arguments import JobId
 from codeconvoy.orchestrator.cli.command_text import readable
-from codeconvoy.orchestrator.cli.common import (
-    SHORT_ID,
-    Output,
-    OutputOption,
-    not_empty,
-    plain,
-    print_json,
-    stderr,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, not_empty, print_json, stderr, with_fleet
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
-from codeconvoy.orchestrator.views.results import subject_of
+from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskState
-from codeconvoy.schemas.tasks import CheckWork, EditWork, RunWork, Task
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.tasks.command_outputs import read_output
 
 
@@ -52,7 +46,7 @@ def show_output(
                 if text := await read_output(records, state.task.task_id, round_):
                     _print(state.task, round_, text, output)
                     is_empty = False
-                elif not isinstance(state.task.work, EditWork):
+                elif not kind_of(state.task.work).takes_messages:  # an author's rounds may run nothing
                     stderr().print(f"No output of {_title(state.task, round_)}")
         if is_empty:
             stderr().print("There is no output. It is stored when a task's round ends, and kept for 30 days.")
@@ -64,7 +58,7 @@ async def _select(fleet: Fleet, job: str | None, task: str | None) -> Sequence[T
     """Return the tasks that may have run commands."""
     if task is None:
         states = (await find_job(fleet.jobs(), job)).tasks.values()
-        return [state for state in states if isinstance(state.task.work, CheckWork | EditWork | RunWork)]
+        return [state for state in states if kind_of(state.task.work).runs_commands]
     owner, state = await find_task(fleet.jobs(), task)
     if not owner.job_id.startswith(job or ""):
         raise BadInput("--task", f"it belongs to job {owner.job_id}", "Leave out the job")
@@ -76,7 +70,7 @@ def _title(task: Task, round_: int) -> str:
 
 
 def _subject(task: Task) -> str:
-    return subject_of(task) or ("check" if isinstance(task.work, CheckWork) else "")
+    return subject_of(task) or ("check" if kind_of(task.work).result is Checked else "")
 
 
 def _print(task: Task, round_: int, text: str, output: Output) -> None:

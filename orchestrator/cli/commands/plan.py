@@ -17,18 +17,11 @@ from codeconvoy.orchestrator.cli.arguments import (
     PrepareOption,
     UncommittedOption,
 )
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    counted,
-    plain,
-    print_json,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.orchestrator.cli.running import run_spec
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.job_file.plans import job_file_text, planned_job
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput

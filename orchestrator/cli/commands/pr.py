@@ -14,12 +14,9 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish
 from codeconvoy.orchestrator.cli.common import (
-    SHORT_ID,
     Output,
     OutputOption,
-    counted,
     not_empty,
-    plain,
     print_json,
     print_note,
     stdout,
@@ -33,6 +30,7 @@ from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.pull_requests.feedback import Feedback, read_feedback
 from codeconvoy.orchestrator.pull_requests.fixes import PullRequestWork, find_workspace, plan_fix, read_work

@@ -4,19 +4,13 @@ import typer
 
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish
 from codeconvoy.orchestrator.cli.arguments import JobId
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    plain,
-    print_json,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.cli.pr_options import (
     PullRequestOptions,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.errors import BadInput
 

@@ -3,16 +3,9 @@
 import typer
 from rich.progress import Progress
 
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    plain,
-    print_json,
-    stderr,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stderr, stdout, with_fleet
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.operations.rebuild import Rebuilt, length, rebuild
 
 NAMED = 3

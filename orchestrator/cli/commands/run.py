@@ -8,15 +8,16 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.submit import Preview
-from codeconvoy.orchestrator.cli import job_view
 from codeconvoy.orchestrator.cli.arguments import (
     UncommittedOption,
 )
-from codeconvoy.orchestrator.cli.common import Output, OutputOption, plain, print_json, stdout
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout
 from codeconvoy.orchestrator.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.cli.run_options import RunOptions, spec_of_arguments, spec_of_file
 from codeconvoy.orchestrator.cli.running import checked_preview, run_spec, submit_detached
+from codeconvoy.orchestrator.cli.terminal.tasks import spec_line
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.project.terminal import is_interactive
 
 PATHS_SHOWN = 20
@@ -102,7 +103,7 @@ def _show_preview(looked: Preview, output: Output) -> None:
     planned = f"{len(looked.tasks)}, by {', '.join(roles)}" if looked.tasks else f"from {looked.spec.planner}"
     console.print(f"files       {len(looked.files)}")
     console.print(f"tasks       {planned}")
-    _show_some(console, [job_view.spec_line(task, looked.spec.goal) for task in looked.tasks])
+    _show_some(console, [spec_line(task, looked.spec.goal) for task in looked.tasks])
     _show_some(console, [f"{plain(path)}: does not exist yet" for path in looked.absent])
     _show_some(console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in looked.skipped])
     console.print("Nothing was submitted.")

@@ -10,9 +10,10 @@ import typer
 
 from codeconvoy.orchestrator.cli.arguments import PrepareOption, UncommittedOption
 from codeconvoy.orchestrator.cli.command_text import printed_log
-from codeconvoy.orchestrator.cli.common import plain, stderr
+from codeconvoy.orchestrator.cli.common import stderr
 from codeconvoy.orchestrator.cli.starting_point import project_defaults, starting_point
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.project.terminal import STANDARD, is_interactive, on_terminal, relayed_terminal
 from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable

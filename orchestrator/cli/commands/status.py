@@ -9,13 +9,9 @@ from functools import partial
 import psutil
 
 from codeconvoy.orchestrator.board.address import announced_link
-from codeconvoy.orchestrator.cli import job_view
 from codeconvoy.orchestrator.cli.common import (
-    SHORT_ID,
     Output,
     OutputOption,
-    duration,
-    plain,
     print_json,
     print_note,
     stdout,
@@ -24,11 +20,15 @@ from codeconvoy.orchestrator.cli.common import (
 from codeconvoy.orchestrator.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.cli.notifications import notifications_of
 from codeconvoy.orchestrator.cli.own_fleet import Interrupted, jobs_of_roles, open_job_lines
+from codeconvoy.orchestrator.cli.terminal.progress import status_line
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain
 from codeconvoy.orchestrator.local.data_directory import LOGS, fleet_process, is_up
 from codeconvoy.orchestrator.local.leases import STOP_SECONDS, has_fleet, has_history, is_on_demand, join
-from codeconvoy.orchestrator.views.results import goal_of, short_goal
+from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -71,7 +71,7 @@ def status(output: OutputOption = Output.TEXT) -> None:
                 "fleet": kind,
                 "pid": process and process.pid,
                 "board": link and link.to(),
-                "jobs": [job_view.as_json(job, now_ms()) for job in shown],
+                "jobs": [job_json(JobView(job), now_ms()) for job in shown],
             }
         )
         return
@@ -86,7 +86,7 @@ def status(output: OutputOption = Output.TEXT) -> None:
 def job_lines(job: JobState, continued: Collection[str], *, is_served: bool) -> Iterator[str]:
     """Yield the goal and the state of a job, and what the user can do about it."""
     yield short_goal(goal_of(job.spec)) if job.spec else "refused"
-    yield job_view.status_line(job, now_ms())
+    yield status_line(JobView(job), now_ms())
     if job.published is not None and job.published.commits:
         yield f"branch {job.published.branch}"
     if job.job_id in continued:

@@ -9,7 +9,6 @@ from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.actions.tell import message_command, plan_follow_up
 from codeconvoy.orchestrator.cli.arguments import TaskArgument
 from codeconvoy.orchestrator.cli.common import (
-    SHORT_ID,
     Output,
     OutputOption,
     print_json,
@@ -21,6 +20,7 @@ from codeconvoy.orchestrator.cli.common import (
 from codeconvoy.orchestrator.cli.running import resume, run_spec
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.local.leases import has_fleet
 from codeconvoy.orchestrator.views.lookup import latest_task, task_in

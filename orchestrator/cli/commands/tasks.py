@@ -1,7 +1,7 @@
 """`convoy tasks` and `convoy task show`: tasks and their model calls."""
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any
@@ -14,7 +14,6 @@ from codeconvoy.orchestrator.cli.arguments import JobId, TaskArgument
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
-    plain,
     print_json,
     print_table,
     stderr,
@@ -22,32 +21,24 @@ from codeconvoy.orchestrator.cli.common import (
     text_json,
     with_fleet,
 )
-from codeconvoy.orchestrator.cli.job_view import question_lines, unique_length
 from codeconvoy.orchestrator.cli.terminal.gate import gate_lines
 from codeconvoy.orchestrator.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.cli.terminal.tasks import question_lines, task_lines, unique_length
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.history.conversations import ModelCall, follow_transcript, turns_of
 from codeconvoy.orchestrator.local.leases import has_fleet
-from codeconvoy.orchestrator.views.decisions import votes_on
-from codeconvoy.orchestrator.views.drafts import Patch, patch_of, reviewed_patch
-from codeconvoy.orchestrator.views.gate import queue_places, read_gate
+from codeconvoy.orchestrator.views.as_json import task_json
+from codeconvoy.orchestrator.views.drafts import Patch, patch_of
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.lookup import find_job, find_task
-from codeconvoy.orchestrator.views.results import (
-    agents_at_work,
-    answer_of,
-    awaited_by,
-    label_of,
-    needs_of,
-    trouble_of,
-)
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.findings import describe_findings
-from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.tasks import ReviewWork
-from codeconvoy.schemas.workspace.state import GateState
-from codeconvoy.workers.agents.coding.progress import RedisActivities
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.workers.llm.prompt_store import TranscriptEntry
 
 
@@ -81,35 +72,34 @@ def tasks(
     ```
     """
 
-    async def work(fleet: Fleet) -> tuple[JobState, int, dict[str, str], GateState | None]:
-        projection = fleet.jobs()
-        found = await find_job(projection, job)
-        known = [task_id for one in await projection.jobs() for task_id in one.tasks]
-        activities = await RedisActivities(fleet.redis, fleet.redis_prefix).read(agents_at_work(found))
-        gate = None if found.ended else await read_gate(fleet.workspaces(), found)
-        waits = {task_id: one.waiting for task_id, one in activities.items()}
-        return found, unique_length(known), waits | queue_places(gate), gate
+    async def work(fleet: Fleet) -> tuple[JobView, int]:
+        found = await find_job(fleet.jobs(), job)
+        known = [task_id for one in await fleet.jobs().jobs() for task_id in one.tasks]
+        return await read_job_view(fleet, found), unique_length(known)
 
-    found, length, waits, gate = with_fleet(work)
-    waits |= {task_id: awaited_by(found, one) for task_id, one in found.tasks.items() if one.waits_for_needs}
-    listed = [one for one in found.tasks.values() if state.includes(one.status)]
+    view, length = with_fleet(work)
+    listed = [one for one in view.tasks if state.includes(one.state.status)]
     if output is Output.JSON:
-        print_json([task_json(found, one) | {"waiting": waits.get(one.task.task_id, "")} for one in listed])
+        print_json([task_json(one) | {"waiting": one.waiting} for one in listed])
         return
-    rows = [
-        (
-            one.task.task_id[:length],
-            one.task.role,
-            plain(label_of(one)),
-            str(one.task.round),
-            str(one.status),
-            plain(waits.get(one.task.task_id) or trouble_of(one)).partition("\n")[0],
-        )
-        for one in listed
-    ]
-    print_table(("task", "role", "about", "round", "state", "last trouble"), rows)
-    for line in gate_lines(found, gate, now_ms()):
+    print_table(
+        ("task", "role", "about", "round", "state", "last trouble"), [_row(one, length) for one in listed]
+    )
+    for line in () if view.job.ended else gate_lines(view.job, view.observed.gate, now_ms()):
         stdout().print(f"gate: {line}", soft_wrap=True)
+
+
+def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
+    state, task = view.state, view.state.task
+    why = plain(view.waiting or view.trouble).partition("\n")[0]
+    return (
+        task.task_id[:id_length],
+        task.role,
+        plain(label_of(state)),
+        str(task.round),
+        str(state.status),
+        why,
+    )
 
 
 def show(
@@ -144,18 +134,18 @@ def show(
         _show_diff(task, output)
         return
 
-    async def work(fleet: Fleet) -> tuple[JobState, TaskState, Sequence[ModelCall]]:
+    async def work(fleet: Fleet) -> tuple[TaskView, Sequence[ModelCall]]:
         job, state = await find_task(fleet.jobs(), task)
-        return job, state, await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
+        return TaskView(job, state), await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
 
-    job, state, turns = with_fleet(work)
+    view, turns = with_fleet(work)
     if output is Output.JSON:
         print_json(
-            task_json(job, state)
-            | {"votes": votes_on(job, state), "calls": [turn_json(turn, texts=prompts) for turn in turns]}
+            task_json(view)
+            | {"votes": view.votes, "calls": [turn_json(turn, texts=prompts) for turn in turns]}
         )
         return
-    for line in (*task_lines(job, state, turns), *(turn_lines(turns, texts=prompts))):
+    for line in (*task_lines(view, turns), *(turn_lines(turns, texts=prompts))):
         stdout().print(plain(line), soft_wrap=True)
 
 
@@ -197,11 +187,7 @@ def _print_entry(entry: dict[str, Any], output: Output) -> None:
 def _show_diff(task: str, output: Output) -> None:
     async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
         _, state = await find_task(fleet.jobs(), task)
-        return state, await (
-            reviewed_patch(fleet, state)
-            if isinstance(state.task.work, ReviewWork)
-            else patch_of(fleet, state.task)
-        )
+        return state, await patch_of(fleet, state)
 
     state, patch = with_fleet(work)
     if output is Output.JSON:
@@ -255,57 +241,3 @@ def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None
         elif answer.kind is AnswerKind.SENT_BACK:
             stdout().print(f"Resolve it: convoy conflicts resolve {done.task_id} --take theirs")
     raise typer.Exit(0 if has_landed else 1)
-
-
-def task_json(job: JobState, state: TaskState) -> dict[str, Any]:
-    """A task as plain values."""
-    task = state.task
-    return {
-        "task_id": task.task_id,
-        "job_id": task.job_id,
-        "workspace": task.workspace,
-        "job_status": job.status,
-        "role": task.role,
-        "path": task.path,
-        "goal": task.goal,
-        "id": state.name,
-        "needs": needs_of(job, state),
-        "priority": task.priority,
-        "round": task.round,
-        "status": state.status,
-        "reason": state.reason,
-        "trouble": trouble_of(state),
-        "changed": state.changed,
-        "answer": answer_of(state),
-        "question": state.question,
-        "messages": task.messages,
-        "delivered": state.delivered,
-        "deadline": max(0, state.deadline),
-    }
-
-
-def task_lines(job: JobState, state: TaskState, turns: Sequence[ModelCall]) -> Iterator[str]:
-    """A task for people."""
-    task = state.task
-    reason = state.reason or trouble_of(state) or awaited_by(job, state)
-    goal = task.goal.partition("\n")[0]
-    calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they were kept long enough"
-    yield f"task    {task.task_id}, round {task.round}: {goal}"
-    yield f"for     {task.role} {task.path}"
-    yield f"status  {state.status}" + (f": {reason}" if reason else "")
-    if state.needs:
-        yield f"needs   {', '.join(needs_of(job, state))}"
-    yield f"job     {task.job_id}  {job.status}"
-    if answer := answer_of(state):
-        yield f"answer  {answer}"
-    for message in task.messages:
-        yield f"message {message.by or 'convoy'}: {message.text}"
-    for name, line in zip(("asks", ""), question_lines(state), strict=False):
-        yield f"{name:<8}{line}"
-    if isinstance(work := state.task.work, ReviewWork):
-        earlier = [f"earlier {ballot}" for ballot in work.earlier_votes]
-        for line in (*earlier, *([f"reply   {work.reply}"] if work.reply else ())):
-            yield line.replace("\n", "\n          ")
-    for ballot in votes_on(job, state):
-        yield f"vote    {ballot}".replace("\n", "\n          ")
-    yield f"calls   {calls}"

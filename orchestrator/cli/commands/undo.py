@@ -6,15 +6,9 @@ import typer
 
 from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.cli.arguments import JobArgument
-from codeconvoy.orchestrator.cli.common import (
-    Output,
-    OutputOption,
-    plain,
-    print_json,
-    stdout,
-    with_fleet,
-)
+from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.views.lookup import find_job
 
 

@@ -21,12 +21,13 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.cli.boards import standing_board
-from codeconvoy.orchestrator.cli.common import plain, print_note, stdout
+from codeconvoy.orchestrator.cli.common import print_note, stdout
 from codeconvoy.orchestrator.cli.notifications import follow_all, follow_detached
 from codeconvoy.orchestrator.cli.own_fleet import open_job_lines, resumed_jobs
 from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, Connection, connect, credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data, load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.local.disk_use import housekeeping
 from codeconvoy.orchestrator.local.local_fleet import (
     bring_up,

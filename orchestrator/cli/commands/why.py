@@ -9,11 +9,9 @@ import typer
 
 from codeconvoy.orchestrator.cli.arguments import AtOption, WorkspaceOption
 from codeconvoy.orchestrator.cli.common import (
-    SHORT_ID,
     Output,
     OutputOption,
     first_line,
-    plain,
     print_json,
     stdout,
     when,
@@ -23,11 +21,12 @@ from codeconvoy.orchestrator.cli.terminal.file_events import about
 from codeconvoy.orchestrator.cli.terminal.model_calls import turn_json, turn_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.history.branches import change_on_branch
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
 from codeconvoy.orchestrator.history.history import Causes, causes_of, change_at, locate
 from codeconvoy.orchestrator.views.cost import cost_of
-from codeconvoy.orchestrator.views.results import describe_overlap, goal_of
+from codeconvoy.orchestrator.views.titles import describe_overlap, goal_of
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event

@@ -1,6 +1,7 @@
 """Formats the events of a file."""
 
-from codeconvoy.orchestrator.cli.common import SHORT_ID, first_line, when
+from codeconvoy.orchestrator.cli.common import first_line, when
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.schemas.events import (
     ConflictDetected,
     ConflictResolved,

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator
 
-from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, duration, plain
-from codeconvoy.orchestrator.views.results import label_of, left_in_queue
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain
+from codeconvoy.orchestrator.views.gate import NAMES_SHOWN, describe_run
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.workspace.state import NEW_GATE, GateState, RunningCheck
-
-NAMES_SHOWN = 3
+from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
 
 
 def gate_changes(job: JobState, before: GateState | None, after: GateState | None) -> Iterator[str]:
@@ -24,7 +24,7 @@ def gate_changes(job: JobState, before: GateState | None, after: GateState | Non
         yield f"gate: change {after.green} passes the check"
     for run in after.running:
         if run not in before.running:
-            yield f"gate: {_describe_run(job, run)}; {len(after.queue)} queued"
+            yield f"gate: {describe_run(job, run)}; {len(after.queue)} queued"
 
 
 def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]:
@@ -34,25 +34,21 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
     green = "not green yet" if gate.green is None else f"green at change {gate.green}"
     yield f"{len(gate.queue)} queued, {green}, {job.tally.failed_checks} sent back"
     for run in gate.running:
-        yield f"{_describe_run(job, run)}, for {duration(max(0, now - run.since) / 1000)}"
+        yield f"{describe_run(job, run)}, for {duration(max(0, now - run.since) / 1000)}"
     if gate.red is not None:
         yield _describe_red(gate)
     if gate.flaky:
         yield _describe_flaky(gate)
 
 
-def running_checks(job: JobState, gate: GateState | None) -> list[str]:
-    """Describe each check that runs now."""
-    return [_describe_run(job, run) for run in gate.running] if gate is not None else []
-
-
-def gate_summary(job: JobState, gate: GateState | None) -> Iterator[tuple[str, str]]:
+def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     """Yield the rows of a job's summary about what has passed the check, and where the rest is."""
+    job, gate = view.job, view.observed.gate
     if job.tally.failed_checks:
         yield "gate", f"sent back {counted(job.tally.failed_checks, 'proposal')} that broke the check"
     if gate is not None and gate.flaky:
         yield "flaky", _describe_flaky(gate)
-    for state in left_in_queue(job):
+    for state in view.left_in_queue:
         yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.task_id[:SHORT_ID]}"
     if (published := job.published) is None:
         return
@@ -65,13 +61,6 @@ def gate_summary(job: JobState, gate: GateState | None) -> Iterator[tuple[str, s
         yield "red", f"{published.branch} has never passed the check"
     if published.job_commit != published.commit and not job.has_gate:
         yield "checked", f"commit {published.job_commit[:12]}; the later ones came after this job's check"
-
-
-def _describe_run(job: JobState, run: RunningCheck) -> str:
-    if not run.tasks:
-        return f"checking change {run.head}"
-    names = [plain(label_of(job.tasks[task])) if task in job.tasks else "another job's" for task in run.tasks]
-    return f"checking {counted(len(names), 'proposal')} ({first_names(names, NAMES_SHOWN)})"
 
 
 def _describe_red(gate: GateState) -> str:

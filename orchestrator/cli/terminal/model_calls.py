@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from codeconvoy.orchestrator.cli.common import duration
+from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.cost import cost_of
 

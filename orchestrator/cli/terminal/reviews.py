@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from codeconvoy.orchestrator.cli.common import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
-from codeconvoy.orchestrator.views.results import short_goal
+from codeconvoy.orchestrator.views.titles import short_goal
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Reviewed, Tested
 

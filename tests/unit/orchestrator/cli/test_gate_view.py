@@ -2,6 +2,7 @@
 
 from codeconvoy.orchestrator.cli.terminal.gate import gate_changes, gate_lines, gate_summary
 from codeconvoy.orchestrator.views.gate import queue_places
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.tasks import EditWork
@@ -30,4 +31,6 @@ def test_a_queued_proposal_is_shown_while_it_is_checked_and_after_a_cancel():
     assert queue_places(gate) == {task: "1 of 2 at the gate, being checked", "b": "2 of 2 at the gate"}
     world.cancel()
     world.answer_voids()
-    assert dict(gate_summary(world.state, None)) == {"queued": f"Add a cache: convoy task rescue {task[:8]}"}
+    assert dict(gate_summary(JobView(world.state))) == {
+        "queued": f"Add a cache: convoy task rescue {task[:8]}"
+    }

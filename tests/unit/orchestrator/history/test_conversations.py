@@ -10,13 +10,15 @@ from typing import Any, TypeVar
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.cli.commands.tasks import task_json, task_lines
 from codeconvoy.orchestrator.cli.commands.why import why_lines
 from codeconvoy.orchestrator.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.as_json import task_json
 from codeconvoy.orchestrator.views.cost import cost_of
 from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, reply_key
 from codeconvoy.workers.llm.provider import Message, Origin
@@ -97,8 +99,8 @@ def test_every_call_of_a_task_is_shown_the_failed_ones_too(tmp_path: Path) -> No
     async def look(fleet: Fleet) -> list[str]:
         [job] = await fleet.jobs().jobs()
         state = next(each for each in job.tasks.values() if each.task.role == "ones")
-        assert task_json(job, state)["path"] == "a.txt"
-        return [*task_lines(job, state, turns), *task_lines(job, state, ())]
+        assert task_json(TaskView(job, state))["path"] == "a.txt"
+        return [*task_lines(TaskView(job, state), turns), *task_lines(TaskView(job, state), ())]
 
     shown = "\n".join(after_work(tmp_path, look))
     assert "ones a.txt" in shown and "calls   3 kept" in shown and "calls   none kept" in shown

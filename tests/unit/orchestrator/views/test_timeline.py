@@ -1,6 +1,7 @@
 """The phases, results and cost of tasks, as their job's facts give them."""
 
-from codeconvoy.orchestrator.views.timeline import NO_WORKER_YET, Timeline
+from codeconvoy.orchestrator.views.timeline import Timeline
+from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.job_facts import RoundAnswered

@@ -1,6 +1,6 @@
 """What belongs to which unit of a job, and what is taken back if one of them is rejected."""
 
-from codeconvoy.orchestrator.views.results import files_changed
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import TaskKind, TaskSpec
@@ -21,7 +21,7 @@ def test_of_a_rejected_file_only_its_own_changes_are_taken_back() -> None:
     work = world.one(RevertWork)[1]
     assert (work.paths, work.tasks) == (("a.py", "util.py"), (rejected[0].task_id,))
     world.reverts()
-    assert files_changed(world.state) == {"g": {"b.py", "util.py"}}
+    assert JobView(world.state).files_changed == {"g": {"b.py", "util.py"}}
     world.ends(JobStatus.PARTIAL)
 
 
@@ -48,7 +48,7 @@ def test_a_rejected_change_that_others_have_built_on_is_told() -> None:
     world.writes(world.one(EditWork))
     world.votes(approved=False)
     world.answer(world.one(RevertWork)[0], result=Worked(stayed=("a.py",)))
-    assert files_changed(world.state) == {"generator": {"a.py"}}
+    assert JobView(world.state).files_changed == {"generator": {"a.py"}}
     reason = "0 of 1 files done; a.py: review: it is wrong; others have built on a.py, which stay"
     world.ends(JobStatus.PARTIAL, reason)
 

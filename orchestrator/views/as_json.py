@@ -1,0 +1,132 @@
+"""Formats jobs and tasks as plain values, for programs. Times are in milliseconds since the epoch."""
+
+from typing import Any
+
+from msgspec.structs import asdict
+
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.job.cost import has_ledger
+from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.workspace.state import GateState
+
+
+def job_json(view: JobView, now: int) -> dict[str, Any]:
+    """Return a job as plain values."""
+    job = view.job
+    # Without changes no branch is written.
+    published = job.published if job.published is not None and job.published.commits else None
+    return {
+        "job_id": job.job_id,
+        "status": job.status,
+        "ended": job.ended,
+        "reason": job.reason,
+        "goal": job.spec.goal if job.spec else "",
+        "repository": job.spec.repository if job.spec else "",
+        "workspace": job.spec.workspace if job.spec else "",
+        "directory": job.spec.directory if job.spec else "",
+        "preflight": preflight_of(job),
+        "prepare_runs": job.prepare_runs,
+        "start": job.imported.start if job.imported else "",
+        "submitted_at": job.submitted_at,
+        "updated_at": job.updated_at,
+        "elapsed_seconds": view.elapsed_seconds(now),
+        "units": view.unit_counts,
+        "tasks": view.task_counts,
+        "skipped": job.imported.skipped if job.imported else (),
+        "conflicts": view.conflicts,
+        "changed": {role: len(paths) for role, paths in view.files_changed.items()},
+        "tests": view.tests,
+        "overlaps": [{"task_id": state.task.task_id, **asdict(one)} for state, one in view.overlaps],
+        "troubles": view.troubles,
+        "warnings": view.warnings,
+        "answers": [
+            {"task_id": one.state.task.task_id, "goal": one.state.task.goal, "answer": one.answer}
+            for one in view.tasks
+            if one.answer
+        ],
+        "plan": job.planned.tasks if job.planned else None,
+        "questions": [
+            {"task_id": task_id, "question": one.number, "text": one.text}
+            for task_id, one in view.questions.items()
+        ],
+        "decisions": view.decisions,
+        "retry_of": job.spec.retry.job if job.spec else "",
+        "budget": job.spec.budget if job.spec else None,
+        "spent": _spent_json(job),
+        "tally": job.tally,
+        "branch": published.branch if published else "",
+        "commit": published.job_commit if published else "",
+        "base_commit": published.base_commit if published else "",
+        "commits": published.commits if published else 0,
+        "red_branch": job.published.red_branch if job.published else "",
+        "pull_request": view.pull_request,
+        "commands": list(view.next_commands.values()),
+        "left_in_queue": [state.task.task_id for state in view.left_in_queue],
+        "weakened": [
+            {"task_id": state.task.task_id, "kind": one.kind, "name": one.name, "reason": one.reason}
+            for state in view.weakening_tasks
+            for one in state.weakened
+        ],
+        "facts": job.facts,
+        "paused": job.pause_reason(now),
+        "paused_seconds": job.paused_ms / 1000,
+    }
+
+
+def _spent_json(job: JobState) -> dict[str, float] | None:
+    """Return the ledger in the units of a budget. A call whose cost is unknown counts with its worst case."""
+    if not has_ledger(job):
+        return None
+    total = job.ledger.total
+    return {
+        "usd": total.usd,
+        "tokens": total.tokens,
+        "seconds": total.ms / 1000,
+        "calls": job.ledger.calls,
+        "assumed_usd": sum(job.ledger.assumed.values()) / NANO,
+    }
+
+
+def task_json(view: TaskView) -> dict[str, Any]:
+    """Return a task as plain values."""
+    job, state, task = view.job, view.state, view.state.task
+    return {
+        "task_id": task.task_id,
+        "job_id": task.job_id,
+        "workspace": task.workspace,
+        "job_status": job.status,
+        "role": task.role,
+        "path": task.path,
+        "goal": task.goal,
+        "id": state.name,
+        "needs": view.needs,
+        "priority": task.priority,
+        "round": task.round,
+        "status": state.status,
+        "reason": state.reason,
+        "trouble": view.trouble,
+        "changed": state.changed,
+        "answer": view.answer,
+        "question": state.question,
+        "messages": task.messages,
+        "delivered": state.delivered,
+        "deadline": max(0, state.deadline),
+    }
+
+
+def gate_json(gate: GateState | None) -> dict[str, Any] | None:
+    """Return a gate as plain values."""
+    if gate is None:
+        return None
+    return {
+        "queue": [asdict(entry) for entry in gate.queue],
+        "running": [{"head": run.head, "tasks": run.tasks, "since": run.since} for run in gate.running],
+        "green": gate.green,
+        "red": gate.red,
+        "runs": gate.runs,
+        "flaky": gate.flaky,
+        "flaky_tests": gate.flaky_tests,
+    }

@@ -1,0 +1,203 @@
+"""A job, as every front end shows it: its progress, what is on its branch, and why the rest is not."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
+from codeconvoy.orchestrator.views.gate import read_gate
+from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.timeline import TaskHistory, Timeline
+from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.orchestrator.views.waiting import (
+    NOTHING_OBSERVED,
+    Observations,
+    RoleTrouble,
+    awaited_roles,
+    standstill,
+    troubles_of,
+)
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.reverts import files_taken_back
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job.written_tests import KeptTests, kept_tests
+from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.results import Overlap, PullRequestLink, Worked
+from codeconvoy.workers.agents.coding.progress import RedisActivities
+
+
+@dataclass(frozen=True, slots=True)
+class JobView:
+    """A job at one moment. It does no IO: `read_job_view` reads what the job's state lacks."""
+
+    job: JobState
+    observed: Observations = NOTHING_OBSERVED
+    timeline: Timeline | None = None
+    """The history of its tasks, which takes a read of the job's whole log."""
+
+    def task(self, state: TaskState, began: int = 0) -> TaskView:
+        """Return the view of one of the job's tasks."""
+        history = self.timeline.tasks.get(state.task.task_id) if self.timeline else None
+        return TaskView(self.job, state, self.observed, history or TaskHistory(), began)
+
+    @property
+    def tasks(self) -> Iterator[TaskView]:
+        """The views of all its tasks."""
+        return map(self.task, self.job.tasks.values())
+
+    @property
+    def has_whole_history(self) -> bool:
+        """Whether the timeline has all facts of the job."""
+        return self.timeline is not None and self.timeline.job.facts >= self.job.facts
+
+    def elapsed_seconds(self, now: int) -> float:
+        """Return the time from the submission to the job's end, or else to `now` (milliseconds)."""
+        job = self.job
+        return max(0, (job.updated_at if job.ended else now) - job.submitted_at) / 1000
+
+    @property
+    def usd(self) -> float:
+        """The dollars that the job has cost. Without a budget, only its timeline has those of past rounds."""
+        return job_cost(self.job, sum(task.usd for task in self.tasks))
+
+    @property
+    def unit_counts(self) -> dict[str, int]:
+        """The number of units at each stage."""
+        found = Counter(unit.stage for unit in self.job.units.values())
+        return {stage.value: found[stage] for stage in Stage if found[stage]}
+
+    @property
+    def task_counts(self) -> dict[str, dict[str, int]]:
+        """The number of tasks by role and status."""
+        roles: dict[str, Counter[str]] = {}
+        for state in self.job.tasks.values():
+            roles.setdefault(state.task.role, Counter())[state.status.value] += 1
+        return {
+            role: {s.value: found[s] for s in TaskStatus if found[s]} for role, found in sorted(roles.items())
+        }
+
+    # What the job waits for
+
+    @property
+    def standstill(self) -> str:
+        """The reason to give if the job makes no progress."""
+        return standstill(self.job, self.observed)
+
+    @property
+    def troubles(self) -> list[RoleTrouble]:
+        """The causes that delay tasks, or made them fail."""
+        return troubles_of(self.job)
+
+    @property
+    def conflicts(self) -> dict[str, Strategy]:
+        """The strategy that is resolving each open conflict, by the subject of its task."""
+        found = {}
+        for state in self.job.tasks.values():
+            if state.status is TaskStatus.MERGING and state.merge is not None:
+                found[subject_of(state.task)] = state.merge.merge.strategy
+            elif state.status.is_open and state.strategy is not None:
+                found[subject_of(state.task)] = state.strategy
+        return found
+
+    @property
+    def questions(self) -> dict[str, AgentQuestion]:
+        """The questions that have no answer, by task id."""
+        return {task_id: state.question for task_id, state in self.job.tasks.items() if state.question}
+
+    @property
+    def decisions(self) -> list[OpenDecision]:
+        """The split votes that wait for a person."""
+        return open_decisions(self.job)
+
+    # What the job has done
+
+    @property
+    def files_changed(self) -> dict[str, set[str]]:
+        """The files that the authors of each role have changed, without those that were taken back."""
+        taken_back = files_taken_back(self.job)
+        found: dict[str, set[str]] = {}
+        for task_id, state in self.job.tasks.items():
+            kept = set(state.changed) - taken_back.get(task_id, set())
+            if kept and kind_of(state.task.work).takes_messages:
+                found.setdefault(state.task.role, set()).update(kept)
+        return dict(sorted(found.items()))
+
+    @property
+    def files_approved(self) -> tuple[int, int]:
+        """The number of changed files that are approved, and that of all changed files."""
+        changed = set().union(*self.files_changed.values())
+        units = [unit for unit in self.job.units.values() if not unit.is_test and unit.path in changed]
+        return sum(unit.reviewed >= 0 for unit in units), len(units)
+
+    @property
+    def tests(self) -> KeptTests:
+        """The tests that were asked for, and which of them are kept."""
+        return kept_tests(self.job.units.values())
+
+    @property
+    def overlaps(self) -> list[tuple[TaskState, Overlap]]:
+        """The concurrent work that its agents have undone after a notice, or that was restored."""
+        return [(state, overlap) for state in self.job.tasks.values() for overlap in state.overlaps]
+
+    @property
+    def weakening_tasks(self) -> list[TaskState]:
+        """The tasks that have weakened tests or the check, unless all their edits were taken back."""
+        taken_back = files_taken_back(self.job)
+        return [
+            state
+            for task_id, state in sorted(self.job.tasks.items(), key=lambda item: item[1].number)
+            if state.weakened and not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
+        ]
+
+    @property
+    def warnings(self) -> list[str]:
+        """The requests that the sandboxes of finished agents have refused, each once."""
+        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
+        return list(dict.fromkeys(warning for result in results for warning in result.warnings))
+
+    @property
+    def pull_request(self) -> PullRequestLink | None:
+        """The pull request of a job that has ended; None if it has none."""
+        job = self.job
+        if job.spec is None or job.spec.pull_request is None or job.published is None or not job.ended:
+            return None
+        return job.published.pull_request
+
+    # What the job has left
+
+    @property
+    def left_in_queue(self) -> list[TaskState]:
+        """The tasks whose proposals were still waiting for the gate when the job was stopped."""
+        return [one for one in self.job.tasks.values() if one.status is TaskStatus.CANCELLED and one.queued]
+
+    @property
+    def next_commands(self) -> dict[str, str]:
+        """The commands that continue or publish the work of a job that has ended, by a label."""
+        return dict(job_commands(self.job))
+
+
+async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None = None) -> JobView:
+    """Return the view of a job, with its gate and the activities of its agents."""
+    of_agents = [
+        task_id
+        for task_id, state in job.tasks.items()
+        if state.status.is_open and not kind_of(state.task.work).role
+    ]
+    observed = Observations(
+        activities=await RedisActivities(fleet.redis, fleet.redis_prefix).read(of_agents),
+        gate=await read_gate(fleet.workspaces(), job),
+        coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},
+    )
+    return JobView(job, observed, timeline)
+
+
+async def with_absent_roles(fleet: Fleet, view: JobView) -> JobView:
+    """Return a view that also knows which of the roles that its job waits for have no worker."""
+    awaited = awaited_roles(view.job)
+    absent = awaited - set(await running_workers(fleet, awaited))
+    return replace(view, observed=replace(view.observed, absent_roles=absent))

@@ -1,0 +1,91 @@
+"""Names jobs and tasks by what they are about."""
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.proposals import BRANCH_CHANGE
+from codeconvoy.schemas.results import Overlap, PullRequestLink
+from codeconvoy.schemas.tasks import (
+    Task,
+)
+
+MAX_GOAL_CHARS = 60
+
+# Formats by the label of a task's work.
+_SUBJECTS_WITH_PATH = {"tests": "tests for {goal}"}
+_SUBJECTS = _SUBJECTS_WITH_PATH | {
+    "edit": "{goal}",
+    "review": "review of {goal}",
+    "arbitration": "arbitration of {goal}",
+    "preflight": "preflight",
+    "plan": "plan",
+}
+_TITLES = {
+    "edit": "{about}",
+    "review": "Review: {about}",
+    "arbitration": "Arbitration: {about}",
+    "tests": "Tests: {goal}",
+    "preflight": "Preflight",
+}
+
+
+def label_of(state: TaskState) -> str:
+    """Return a task's subject, after its id in the job file if it has one."""
+    return f"[{state.name}] {subject_of(state.task)}" if state.name else subject_of(state.task)
+
+
+def subject_of(task: Task) -> str:
+    """Return what a task is about: its file, or the start of its goal. Empty for git and the check."""
+    subjects = _SUBJECTS_WITH_PATH if task.path else _SUBJECTS
+    subject = subjects.get(kind_of(task.work).label, "{path}")
+    return subject.format(path=task.subject, goal=short_goal(task.goal))
+
+
+def goal_of(spec: JobSpec) -> str:
+    """Return a job's goal, or else that of its first task."""
+    of_task = next((task.goal for task in spec.tasks if task.goal), "")
+    # A follow-up inherits the goal of a whole job, but continues only some of its tasks.
+    return (of_task or spec.goal) if spec.retry.follow_up else (spec.goal or of_task)
+
+
+def short_goal(goal: str) -> str:
+    """The first line of a goal, cut to what fits beside other things."""
+    line = first_line(goal)
+    return line if len(line) <= MAX_GOAL_CHARS else f"{line[: MAX_GOAL_CHARS - 1]}…"
+
+
+def describe_overlap(overlap: Overlap) -> str:
+    """Name a file and the change of others in it."""
+    change = f"change {overlap.change}, " if overlap.change != BRANCH_CHANGE else ""
+    return f"{overlap.path} ({change}{short_goal(overlap.title)})"
+
+
+def describe_link(link: PullRequestLink) -> str:
+    """Return the address of a pull request, with what its user should know."""
+    notes = "; ".join(filter(None, ("draft" * (link.is_draft and not link.problem), link.note)))
+    return f"{link.url} ({notes})" if link.url and notes else link.url or notes
+
+
+def first_line(text: str) -> str:
+    """Return the first line of a text that has one. Pages shorten it by CSS, so no secret is cut in half."""
+    return text.strip().partition("\n")[0]
+
+
+def task_title(state: TaskState) -> str:
+    """Return the heading of a task. Unlike its subject, that is never empty or cut."""
+    task, goal = state.task, first_line(state.task.goal)
+    label = kind_of(task.work).label
+    if (title := _TITLES.get(label)) is None:
+        return subject_of(task) or label.capitalize()
+    return title.format(about=task.path or goal, goal=goal)
+
+
+def job_title(job: JobState) -> str:
+    """Return what a job is about, in a line."""
+    if job.spec is None:
+        return job.job_id
+    goals = [task.goal for task in job.spec.tasks if task.goal]
+    others = len(goals) - 1 if job.spec.goal in ("", "\n".join(goals)) else 0
+    title = first_line(goal_of(job.spec)) or job.job_id
+    return f"{title}, and {counted(others, 'more goal')}" if others > 0 else title

@@ -1,0 +1,221 @@
+"""Explains why a task waits, and why a job makes no progress. All front ends show these answers."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import Enum, StrEnum, auto
+from functools import cached_property
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, short_line
+from codeconvoy.orchestrator.views.decisions import open_decisions
+from codeconvoy.orchestrator.views.gate import describe_run, queue_places
+from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.needs import unmet_needs
+from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import task_for_worker
+from codeconvoy.schemas.job.voting import awaits_vote
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.results import Checked, Tested
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.workspace.state import GateState
+from codeconvoy.workers.agents.coding.progress import Activity
+
+NO_WORKER_YET = "waits for a worker to start it"
+
+
+class Phase(StrEnum):
+    """What an open task is doing."""
+
+    WORKING = "working"
+    WAITING = "waiting"
+    PERSON = "needs you"
+    REVIEW = "in review"
+    MERGING = "merging"
+    GATE = "at the gate"
+
+
+class Cause(Enum):
+    """What an open task waits for."""
+
+    NEEDS = auto()
+    FREE_AGENT = auto()
+    WORKER = auto()
+    OUTAGE = auto()
+    """The end of a failure that its worker has reported, and is retrying."""
+    MODEL = auto()
+    MERGE = auto()
+    GATE = auto()
+    REVIEW = auto()
+    STOP = auto()
+    """The end of a round that is late, or was given up."""
+    ANSWER = auto()
+    VOTE = auto()
+    RESOLUTION = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """Why an open task is not being worked on."""
+
+    cause: Cause
+    reason: str = ""
+    """Empty if the phase explains it."""
+    phase: Phase = Phase.WAITING
+
+
+@dataclass(frozen=True)
+class Observations:
+    """What is known of a running job besides its log."""
+
+    activities: Mapping[str, Activity] = field(default_factory=dict)
+    """What each coding agent is doing, by task id."""
+    gate: GateState | None = None
+    coding_roles: Collection[str] = ()
+    """The roles whose agents report their activity, so that a task without one has not started."""
+    absent_roles: Collection[str] = ()
+    """The roles that the job waits for, and that have no running worker."""
+
+    @cached_property
+    def places(self) -> Mapping[str, str]:
+        """The place of each task in the gate's queue, by task id."""
+        return queue_places(self.gate)
+
+
+NOTHING_OBSERVED = Observations()
+
+_WAITS: Mapping[TaskStatus, Wait] = {
+    TaskStatus.WAITING: Wait(Cause.FREE_AGENT, "waits for a free agent"),
+    TaskStatus.MERGING: Wait(Cause.MERGE, phase=Phase.MERGING),
+    TaskStatus.QUEUED: Wait(Cause.GATE, phase=Phase.GATE),
+    TaskStatus.HELD: Wait(Cause.REVIEW, phase=Phase.REVIEW),
+    TaskStatus.LAST_CALL: Wait(Cause.STOP, "its deadline has passed"),
+    TaskStatus.VOIDED: Wait(Cause.STOP, "its round is being stopped"),
+    TaskStatus.ASKING: Wait(Cause.ANSWER, "asks a question", Phase.PERSON),
+    TaskStatus.HUMAN: Wait(Cause.RESOLUTION, "has a conflict", Phase.PERSON),
+}
+
+
+def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OBSERVED) -> Wait | None:
+    """Return why a task waits; None if it is being worked on, or has ended."""
+    if not state.status.is_open:
+        return None
+    if place := observed.places.get(state.task.task_id):
+        return Wait(Cause.GATE, place, Phase.GATE)
+    if state.waits_for_needs:
+        return Wait(Cause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
+    if awaits_vote(state):
+        return Wait(Cause.VOTE, "the vote is split", Phase.PERSON)
+    if state.status is TaskStatus.DISPATCHED:
+        return _wait_of_dispatched(state, observed)
+    return _WAITS[state.status]
+
+
+def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None:
+    task = state.task
+    if (activity := observed.activities.get(task.task_id)) is not None:
+        return Wait(Cause.MODEL, activity.waiting) if activity.waiting else None
+    if delay := next((one.reason for one in reversed(state.troubles) if one.round == task.round), ""):
+        return Wait(Cause.OUTAGE, delay)
+    if task.role in observed.absent_roles:
+        return Wait(Cause.WORKER, f"no worker of role {task.role} is running")
+    return Wait(Cause.WORKER, NO_WORKER_YET) if task.role in observed.coding_roles else None
+
+
+def trouble_of(state: TaskState) -> str:
+    """Return the last failure that kept a task from being done, or its tests from passing; empty if none."""
+    if state.status is TaskStatus.DONE:
+        return state.result.cause if isinstance(state.result, Tested) else ""
+    return state.troubles[-1].reason if state.troubles else state.reason
+
+
+@dataclass(frozen=True, slots=True)
+class RoleTrouble:
+    """A cause that delays tasks of a role, or made them fail."""
+
+    role: str
+    status: TaskStatus
+    """The status of the tasks. Open ones are tried again."""
+    tasks: int
+    reason: str
+
+    def __str__(self) -> str:
+        """Return a line such as `generator: 12 tasks delayed: openai: HTTP 503`."""
+        word = "delayed" if self.status.is_open else self.status
+        return f"{self.role}: {counted(self.tasks, 'task')} {word}: {self.reason}"
+
+
+def troubles_of(job: JobState) -> list[RoleTrouble]:
+    """Group the troubles of a job's tasks by cause: those of open tasks first, then the most frequent."""
+    counts, reasons = Counter[tuple[str, TaskStatus, str]](), dict[tuple[str, TaskStatus, str], str]()
+    for state in job.tasks.values():
+        if state.status is not TaskStatus.DONE and (reason := trouble_of(state)):
+            key = state.task.role, state.status, cause_of(reason)
+            counts[key] += 1
+            reasons[key] = reason
+    found = [RoleTrouble(key[0], key[1], count, reasons[key]) for key, count in counts.most_common()]
+    return sorted(found, key=lambda one: not one.status.is_open)
+
+
+def awaited_roles(job: JobState) -> set[str]:
+    """Return the roles whose workers have to run for a job to go on."""
+    has_queued = any(state.status is TaskStatus.QUEUED for state in job.tasks.values())
+    return {task.role for task in _tasks_for_workers(job)} | ({RUNNER_ROLE} if has_queued else set())
+
+
+def standstill(job: JobState, observed: Observations) -> str:
+    """Return the most telling reason why a job makes no progress, with the command that helps."""
+    return next(_obstacles(job, observed), "No task is open. See `convoy doctor`")
+
+
+def _obstacles(job: JobState, observed: Observations) -> Iterator[str]:
+    if absent := ", ".join(sorted(observed.absent_roles)):
+        yield f"Is a worker of each role running? None is seen of {absent}. See `convoy doctor`"
+    agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]
+    yield from (describe_activity(state, activity) for state, activity in agents if activity.waiting)
+    for run in observed.gate.running if observed.gate else ():
+        yield f"The gate is {describe_run(job, run)}"
+    yield from (short_line(str(trouble)) for trouble in troubles_of(job) if trouble.status.is_open)
+    yield from (describe_activity(state, activity) for state, activity in agents)
+    yield from (f"Waiting for {_describe_work(task)}. See `convoy tasks`" for task in _tasks_for_workers(job))
+    for task_id, state in job.tasks.items():
+        if state.question:
+            yield f'An agent waits for: convoy answer {task_id[:SHORT_ID]} "…"'
+    for decision in open_decisions(job):
+        what = "new version" if decision.rejection else "split vote"
+        yield f"A {what} waits for you. See `convoy task show {decision.task_id[:SHORT_ID]}`"
+    if any(_has_started(state) for state in job.tasks.values()):
+        yield "A conflict waits for a person. See `convoy conflicts list`"
+
+
+def _has_started(state: TaskState) -> bool:
+    return state.status.is_open and not state.is_blocked
+
+
+def _tasks_for_workers(job: JobState) -> Iterator[Task]:
+    for state in job.tasks.values():
+        if _has_started(state) and not state.waits_for_person and state.status is not TaskStatus.HELD:
+            yield task_for_worker(state)
+
+
+def _describe_work(task: Task) -> str:
+    """Name what runs for a task while no agent reports any activity."""
+    kind = kind_of(task.work)
+    if kind.result is Checked:
+        commands = ", then ".join(f"`{short_line(one)}`" for one in (task.prepare, task.command) if one)
+        return f"the {kind.label}: {commands}"
+    if kind.takes_messages and not task.path:
+        return f"`prepare`, the check or a free agent of role {task.role}"
+    return f"role {task.role}"
+
+
+def describe_activity(state: TaskState, activity: Activity) -> str:
+    """Describe in one line what a coding agent does, or waits for."""
+    # The checkout of a reviewer or a tester has the author's edits from the start.
+    files = f"{counted(len(activity.files), 'file')} {'in the change' if state.author else 'edited'}"
+    tokens = f", {activity.tokens:,} tokens" if activity.tokens else ""
+    spent = f", ${activity.cost_usd:.2f}" if activity.cost_usd else tokens
+    step = f": {short_line(activity.step)}" if activity.step else ""
+    if activity.waiting:
+        step = f": waiting: {short_line(activity.waiting)}"
+    return f"{state.task.role} {plain(label_of(state))}: {files}{spent}{step}"

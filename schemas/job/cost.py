@@ -1,0 +1,36 @@
+"""Decides what a round and a job have cost.
+
+A job with a budget has a ledger of all its model calls. Any other job has only the costs that its proposals
+report, and a round that fails reports none.
+"""
+
+from codeconvoy.schemas.budget import has_cap
+from codeconvoy.schemas.events import Strategy, Usage
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.tasks import AddTestsWork
+
+
+def has_ledger(job: JobState) -> bool:
+    """Return whether every model call of a job is counted."""
+    return job.spec is not None and has_cap(job.spec.budget)
+
+
+def job_cost(job: JobState, reported_usd: float) -> float:
+    """Return the dollars that a job has cost. `reported_usd` is the sum of `round_cost` over its rounds."""
+    return job.ledger.total.usd if has_ledger(job) else reported_usd
+
+
+def round_cost(state: TaskState, usage: Usage, author_usd: float) -> float | None:
+    """Return the dollars that a round adds to its job; None if its proposal repeats an earlier one.
+
+    Args:
+        state: the task before the round was answered.
+        usage: what the round's proposal reports.
+        author_usd: the cost that the latest proposal of `state.author` has reported.
+    """
+    is_accepted = state.acceptance is not None and state.acceptance.approval is not None
+    if is_accepted or state.strategy is Strategy.LAST_WRITER_WINS:
+        return None
+    # A tester's proposal extends the author's, and reports the cost of both.
+    included = author_usd if isinstance(state.task.work, AddTestsWork) else 0.0
+    return max(0.0, usage.cost_usd - included)

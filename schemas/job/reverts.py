@@ -1,0 +1,16 @@
+"""Finds the edits that a job has taken back."""
+
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import RevertWork
+
+
+def files_taken_back(job: JobState) -> dict[str, set[str]]:
+    """Return the files from which each task's edits were taken out again."""
+    taken_back: dict[str, set[str]] = {}
+    for state in job.tasks.values():
+        work, result = state.task.work, state.result
+        if isinstance(work, RevertWork) and isinstance(result, Worked):
+            for task_id in work.tasks:
+                taken_back.setdefault(task_id, set()).update({*work.paths} - {*result.stayed})
+    return taken_back

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-from dataclasses import replace
 
 from codeconvoy.orchestrator.cli.common import stderr
 from codeconvoy.orchestrator.fleet.wording import plain
@@ -47,8 +46,8 @@ def with_services_and_hooks(
 
 
 def _can_start(name: str, service: ServiceSpec, tree: SnapshotTree, trial: SnapshotCommands) -> bool:
-    alone = replace(trial, services={name: service})
-    failed = asyncio.run(alone.run("true", tree, CHECK_SECONDS, prepare="", tests=False)).failed_service
+    alone = trial.with_setup(services={name: service})
+    failed = asyncio.run(alone.run("true", tree, CHECK_SECONDS)).failed_service
     if failed is not None:
         stderr().print(plain(f"Warning: {failed.reason}"))
         stderr().print(f"{name} is left out. If the tests need it, repair that and run `convoy init --force`")

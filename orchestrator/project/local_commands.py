@@ -4,6 +4,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, read_commit
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 
 
@@ -12,6 +13,6 @@ def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
     return read_commit(repository, ref, settings.cache, settings.submodule_hosts)
 
 
-def local_commands(settings: Settings, directory: str, log: CommandLog) -> SnapshotCommands:
+def local_commands(settings: Settings, setup: CheckSetup, log: CommandLog) -> SnapshotCommands:
     """Return the runner of commands. It shares the results of `prepare` with the workers of this machine."""
-    return SnapshotCommands(preparations_of(settings.for_workers()), directory=directory, log=log)
+    return SnapshotCommands(preparations_of(settings.for_workers()), setup, log)

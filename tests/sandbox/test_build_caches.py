@@ -15,6 +15,7 @@ from codeconvoy.workers.checkouts.snapshots import read_commit
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.git_repos import commit
@@ -41,9 +42,9 @@ def build(project, tree=None):
     return " ".join(project.check(BUILD, "", tree).split())
 
 
-def run(project, command, tree, seconds=280, **options):
-    commands = SnapshotCommands(project.preparations)
-    return asyncio.run(commands.run(command, tree, seconds, tests=False, **{"prepare": "", **options}))
+def run(project, command, tree, seconds=280, prepare="", report="", **options):
+    commands = SnapshotCommands(project.preparations, CheckSetup(prepare=prepare, check_report=report))
+    return asyncio.run(commands.run(command, tree, seconds, **options))
 
 
 def test_only_what_differs_from_the_base_is_built(project):

@@ -10,6 +10,7 @@ from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.hooks.runner import HookRunner
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
@@ -35,7 +36,9 @@ class Hooked(Project):
     def __init__(self, root, hooks, files=(), prepare="", shared=(), **options):
         super().__init__(root, {"a.txt": b"a\n", "old.txt": b"DEBUG  \n", **dict(files)})
         self.use(settings={"files": shared})
-        self.runner = HookRunner(hooks, SnapshotCommands(self.preparations, **options), prepare, WAIT_SECONDS)
+        self.runner = HookRunner(
+            hooks, SnapshotCommands(self.preparations, CheckSetup(prepare=prepare, **options)), WAIT_SECONDS
+        )
         self.warnings = []
 
     def turn(self, files, may_write=lambda path: True, protect=()):

@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.fleet.connection import redactor_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.ignored_files import find_used_files
 from codeconvoy.workers.tasks.preflight import run_preflight
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
@@ -49,8 +50,8 @@ def test_only_shared_files_are_in_checkouts_and_prepare_keeps_none(project):
 def test_services_and_the_command_beside_them_have_the_shared_files(project):
     share(project, "{clone}/.env")
     service = ServiceSpec(start="cat .env > /tmp/seen; touch /tmp/up; sleep 1000", ready="ls /tmp/up")
-    commands = SnapshotCommands(project.preparations, services={"db": service})
-    outcome = asyncio.run(commands.run("cat .env /tmp/seen", project.tree(), 200, prepare="", tests=False))
+    commands = SnapshotCommands(project.preparations, CheckSetup(services={"db": service}))
+    outcome = asyncio.run(commands.run("cat .env /tmp/seen", project.tree(), 200))
     assert output_of(outcome) == (DOTENV * 2).strip()
 
 
@@ -149,14 +150,15 @@ def test_what_cannot_be_shared_is_reported(tmp_path):
     ],
 )
 def test_the_files_that_a_check_asks_for_are_found(project, directory, check, used):
-    commands = SnapshotCommands(project.preparations, directory)
-    assert sorted(asyncio.run(find_used_files(commands, project.tree(), "", check, 200))) == used
+    commands = SnapshotCommands(project.preparations, CheckSetup(check=check, directory=directory))
+    assert sorted(asyncio.run(find_used_files(commands, project.tree(), 200))) == used
 
 
 def test_the_preflight_names_a_file_that_the_output_does_not(project):
     def preflight():
         check = "test -e .env && grep -q KEY .env"
-        return asyncio.run(run_preflight(SnapshotCommands(project.preparations), project.tree(), "", check))
+        commands = SnapshotCommands(project.preparations, CheckSetup(check=check))
+        return asyncio.run(run_preflight(commands, project.tree()))
 
     found = preflight()
     assert not found.executed and ".env" in found.reason
@@ -171,8 +173,8 @@ def test_the_preflight_names_a_file_that_the_output_does_not(project):
 def test_a_job_continues_if_some_tests_pass_without_the_file(project):
     cases = '<testsuite><testcase name="a"/><testcase name="b"><failure/></testcase></testsuite>'
     check = f"test -e .env && . ./.env; echo '{cases}' > report.xml; false"
-    commands = SnapshotCommands(project.preparations)
-    found = asyncio.run(run_preflight(commands, project.tree(), "", check, report="report.xml"))
+    commands = SnapshotCommands(project.preparations, CheckSetup(check=check, check_report="report.xml"))
+    found = asyncio.run(run_preflight(commands, project.tree()))
     assert (
         found.executed and "tries to read '.env'" in found.reason and "CONVOY_SANDBOX_FILES" in found.reason
     )

@@ -21,6 +21,7 @@ from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.coding.editing import EditRound
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from tests.support import contexts
 from tests.support.checkout_world import CheckoutWorld, collect
 
@@ -117,7 +118,7 @@ class Agent:
         return EditRound(
             SimpleNamespace(instructions="", workspaces=log, checkouts=checkouts, agent_id="a"),
             run,
-            AgentCheck("", 1, none),
+            AgentCheck(SnapshotCommands(none), 1),
         )
 
 

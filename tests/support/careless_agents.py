@@ -29,8 +29,10 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.coding.editing import EditRound
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
+from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from tests.support import contexts
 from tests.support.checkout_world import CheckoutWorld, shell
 from tests.support.git_repos import git, tree_of
@@ -296,8 +298,4 @@ class Story:
         return faults
 
 
-async def _passes(*_):
-    return ""
-
-
-NO_CHECK = SimpleNamespace(failure=_passes, command="")
+NO_CHECK = AgentCheck(SnapshotCommands(None), 1)

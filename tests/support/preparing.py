@@ -17,6 +17,7 @@ from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.coding.drafts import collect_unfinished
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
@@ -97,7 +98,7 @@ class Project:
 
     def check(self, command: str, prepare: str = "", tree=None) -> str:
         """Return the output of a command that must succeed."""
-        commands = SnapshotCommands(self.preparations)
-        outcome = asyncio.run(commands.run(command, tree or self.tree(), 200, prepare=prepare, tests=False))
+        commands = SnapshotCommands(self.preparations, CheckSetup(prepare=prepare))
+        outcome = asyncio.run(commands.run(command, tree or self.tree(), 200))
         assert outcome.exit_code == 0, output_of(outcome)
         return output_of(outcome)

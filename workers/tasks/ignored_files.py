@@ -40,13 +40,7 @@ _GENERATED = re.compile(
 
 
 async def name_ignored_files(
-    found: Checked,
-    outcome: CommandOutcome,
-    commands: SnapshotCommands,
-    tree: SnapshotTree,
-    prepare: str,
-    check: str,
-    seconds: float,
+    found: Checked, outcome: CommandOutcome, commands: SnapshotCommands, tree: SnapshotTree, seconds: float
 ) -> Checked:
     """Add to the result of a preflight which ignored files are shared, and which the failed check lacks.
 
@@ -56,7 +50,7 @@ async def name_ignored_files(
     if shared := sorted(_shared_paths(commands, tree)):
         reason += f"\nNote: agents and their models can read {', '.join(map(repr, shared))} ({SETTING})"
     has_failed = outcome.exit_code > 0 and not (outcome.timed_out or outcome.is_overruled)
-    if has_failed and (used := await find_used_files(commands, tree, prepare, check, seconds)):
+    if has_failed and (used := await find_used_files(commands, tree, seconds)):
         lack = f"the check tries to read {', '.join(map(repr, used))}, which git ignores and a checkout lacks"
         remedy, report = _sharing_remedy(commands, tree, used), outcome.junit
         if not executed:  # the output has shown a cause already
@@ -69,24 +63,17 @@ async def name_ignored_files(
     return msgspec.structs.replace(found, reason=reason, remedy=remedy, executed=executed)
 
 
-async def find_used_files(
-    commands: SnapshotCommands, tree: SnapshotTree, prepare: str, check: str, seconds: float
-) -> list[str]:
+async def find_used_files(commands: SnapshotCommands, tree: SnapshotTree, seconds: float) -> list[str]:
     """Return the ignored files that a check reads if they exist. It runs only if there are candidates."""
     candidates = await asyncio.to_thread(_list_candidates, commands, tree)
     if not candidates:
         return []
     commands.log.note("[running the check again, to see whether it reads files that git ignores]")
-    paths = {posixpath.relpath(f"/{path}", f"/{commands.directory}"): path for path in candidates}
+    paths = {posixpath.relpath(f"/{path}", f"/{commands.setup.directory}"): path for path in candidates}
     probe = [sys.executable, "-I", "-S", "-c", inspect.getsource(read_probe)]
-    outcome = await replace(commands, log=CommandLog()).run(
-        'exec "$@"',
-        tree,
-        seconds + _SPARE_SECONDS,
-        prepare=prepare,
-        tests=False,
-        arguments=[*probe, check, str(seconds), *paths],
-    )
+    silent = replace(commands, log=CommandLog()).with_setup(check_report="")
+    arguments = [*probe, commands.setup.check, str(seconds), *paths]
+    outcome = await silent.run('exec "$@"', tree, seconds + _SPARE_SECONDS, arguments=arguments)
     lines = outcome.output_tail.decode(errors="replace").splitlines()
     return [path for given, path in paths.items() if json.dumps(given) in lines]
 

@@ -13,6 +13,7 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.diagnosis import declared_packages, diagnose_check, remedy_for_prepare
 from codeconvoy.workers.tasks.ignored_files import name_ignored_files
 from codeconvoy.workers.tasks.missing_environment import find_lack
@@ -40,12 +41,7 @@ def check_directory(tree: SnapshotTree, directory: str) -> None:
 
 
 async def run_preflight(
-    commands: SnapshotCommands,
-    tree: SnapshotTree,
-    prepare: str,
-    check: str,
-    seconds: float = CHECK_SECONDS,
-    report: str = "",
+    commands: SnapshotCommands, tree: SnapshotTree, seconds: float = CHECK_SECONDS
 ) -> Checked:
     """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
 
@@ -53,30 +49,27 @@ async def run_preflight(
         AgentError: `prepare` could not run now, and may be retried.
         BadInput: the folder in which they start does not exist.
     """
-    check_directory(tree, commands.directory)
+    setup = commands.setup
+    check_directory(tree, setup.directory)
     missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
     try:
-        outcome = await commands.run(
-            check or "true", tree, seconds, prepare=prepare, tests=False, report=report
-        )
+        outcome = await commands.run(setup.check or "true", tree, seconds)
     except AgentError as error:
         if error.retryable:
             raise
-        remedy = missing + remedy_for_prepare(prepare, error.reason)
+        remedy = missing + remedy_for_prepare(setup.prepare, error.reason)
         output, _, cause = failure_of_prepare(error).rpartition("\n\n")
         reason = f"{cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
         return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
-    found = await asyncio.to_thread(_judge, outcome, tree, commands.directory, prepare, check, seconds)
+    found = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)
     remedy = missing + found.remedy if found.is_red else found.remedy
     # Even a check that passes may have used another tool or mirror than the user's shell.
     warnings = "".join(f"\nWarning: {one}" for one in commands.preparations.policy.toolchains.problems)
     checked = replace(found, reason=found.reason + warnings, remedy=remedy)
-    return await name_ignored_files(checked, outcome, commands, tree, prepare, check, seconds)
+    return await name_ignored_files(checked, outcome, commands, tree, seconds)
 
 
-def _judge(
-    outcome: CommandOutcome, tree: SnapshotTree, directory: str, prepare: str, check: str, seconds: float
-) -> Checked:
+def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
     output, code = output_of(outcome), outcome.exit_code
     checked = partial(Checked, passed=code == 0, exit_code=code, detail=output)
     if outcome.failed_service is not None:
@@ -84,7 +77,7 @@ def _judge(
     if outcome.sandbox == "none":
         return checked(executed=False, reason=f"there is no sandbox: {output}", remedy="See `convoy doctor`")
     if code == 0:
-        return checked(executed=True, reason="the check passes" if check else "prepare succeeds")
+        return checked(executed=True, reason="the check passes" if setup.check else "prepare succeeds")
     if outcome.timed_out:
         reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
         return checked(executed=True, reason=reason)
@@ -93,12 +86,12 @@ def _judge(
         return checked(executed=False, reason=f"the check passes, but {problem}", remedy=REPORT_REMEDY)
     red = partial(checked, is_red=True, detail=failure_of(outcome))
     packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
-    found = diagnose_check(check, code, output, packages, is_prepared=bool(prepare))
+    found = diagnose_check(setup.check, code, output, packages, is_prepared=bool(setup.prepare))
     if not (found.has_started or outcome.tests_passed):
         reason = f"the check can't start (exit status {code}): {found.cause}"
         remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
         return red(executed=False, reason=reason, remedy=remedy)
-    if lack := find_lack(outcome.excerpt, partial(_is_ignored_file, tree, directory)):
+    if lack := find_lack(outcome.excerpt, partial(_is_ignored_file, tree, setup.directory)):
         reason = f"the check needs {lack.thing}, which the sandbox lacks: {lack.line}"
         return red(executed=False, reason=reason, remedy=lack.remedy)
     reason = f"the check fails before any change (exit status {code}): {cause_of(outcome)}"

@@ -1,12 +1,11 @@
 """Runs tests and checks on snapshots: tasks of the service role `runner`.
 
-What agents wrote is executed in the sandbox, on a private copy of the tree. A test that fails there is run on
-the base commit too: only the difference says something about the change.
+The agents' code runs in the sandbox, on a private copy of the tree. A test that fails there also runs without
+the change, since only a difference between the two runs is the change's fault.
 """
 
 import asyncio
 import posixpath
-import re
 import shlex
 import sys
 import tempfile
@@ -17,7 +16,6 @@ from pathlib import Path
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Task, TrialWork
@@ -29,17 +27,15 @@ from codeconvoy.workers.checkouts.update import with_edits
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Snapshot
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.scratch import remove_left_over
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.comparison import REGRESSED, cause_in, compare, result_of
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, cause_of, output_of
 from codeconvoy.workers.tasks.task_handler import Executor
-
-_ERROR = re.compile(r"[\w.]*(?:Error|Exception)\b")
-"""The beginning of a line that names an exception."""
 
 
 class RunnerTasks(Executor):
@@ -55,16 +51,7 @@ class RunnerTasks(Executor):
         held: HeldProposals | None = None,
         snapshots: Snapshots | None = None,
     ) -> None:
-        """Begin in a running event loop.
-
-        Args:
-            files: reads workspaces.
-            agent_id: this process, as proposals name it.
-            preparations: runs `prepare`, and holds the worker's settings for sandboxes.
-            outputs: stores the whole output of the commands.
-            held: reads the proposals whose added tests are run.
-            snapshots: reads trees, and keeps their contents; by default, one of its own.
-        """
+        """Call this in a running event loop. Without `outputs`, the commands' whole output is not stored."""
         self._files, self._agent_id, self._outputs = files, agent_id, outputs
         self._preparations = preparations
         self._held = held
@@ -78,23 +65,21 @@ class RunnerTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> Proposed:
-        match task.work:
-            case RunWork(subjects=subjects):
-                reads = (task.path, *subjects)
-            case CheckWork() | TrialWork():
-                reads = ()
-            case other:
-                raise AgentError(f"role runner can't do {type(other).__name__}")
+        work = task.work
+        reads = (task.path, *work.subjects) if isinstance(work, RunWork) else ()
         seen = await self._files.snapshot(task.workspace, reads, task.after)
         tree = await self._snapshots.read(task.workspace, seen.number)
         async with self._outputs.recording(task) if self._outputs else nullcontext(CommandLog()) as log:
-            commands = SnapshotCommands(self._preparations, task.directory, log, services=task.services)
-            if isinstance(task.work, RunWork):
-                result = await self._test(commands, task, task.work, seen, tree)
-            elif isinstance(task.work, TrialWork):
-                result = await self._try(commands, task, task.work)
-            else:
-                result = await _check(commands, task, task.work, tree)
+            commands = SnapshotCommands(self._preparations, CheckSetup.of_task(task), log)
+            match work:
+                case RunWork():
+                    result: Result = await self._test(commands, task, work, seen, tree)
+                case TrialWork():
+                    result = await self._try(commands, task, work)
+                case CheckWork():
+                    result = await _check(commands, task, work, tree)
+                case _:
+                    raise AgentError(f"role runner can't do {type(work).__name__}")
         return Proposed(
             snapshot=seen.number,
             reads=reads,
@@ -106,7 +91,8 @@ class RunnerTasks(Executor):
 
     async def _test(
         self, commands: SnapshotCommands, task: Task, work: RunWork, seen: Snapshot, tree: SnapshotTree
-    ) -> Result:
+    ) -> Tested:
+        """Run one test file. If it fails, run it on the base commit too."""
         test = seen.files[task.path].content
         if test is None:
             raise AgentError(f"{task.path} is not there any more", retryable=True)
@@ -114,33 +100,37 @@ class RunnerTasks(Executor):
         command = command.replace("{path}", shlex.quote(task.path))
         if task.directory:  # `prepare` starts there, but the path of a test counts from the top
             command = f"cd {posixpath.relpath('/', f'/{task.directory}')} && {command}"
-        # The test may have to run on the base commit, too.
-        run = partial(commands.run, command, seconds=task.deadline_seconds / 3, tests=True)
-        try:
-            here = await run(tree, prepare=work.prepare)
-        except AgentError as broken:
-            if broken.retryable or not await _can_prepare(commands, work, await self._base(task, test)):
-                raise
-            return Tested(outcome="regressed", detail=broken.reason, cause=cause_in(broken.reason))
-        before: CommandOutcome | None = None
-        if here.sandbox != "none" and here.exit_code != 0:
-            base = await self._base(task, test)
-            # What the job depends on may be its own addition.
-            before = await run(base, prepare=work.prepare if await _can_prepare(commands, work, base) else "")
-        outcome, output = outcome_of(here, before), output_of(here)
-        return Tested(outcome=outcome, detail=output, cause="" if outcome == "passed" else cause_in(output))
+        read_base = partial(self._base, task, test)
+
+        async def run(files: SnapshotTree) -> Tested:
+            # The job itself may have added what `prepare` needs, and then the base commit runs without it.
+            is_prepared = files is tree or await _can_prepare(commands, files)
+            runner = commands if is_prepared else commands.with_setup(prepare="")
+            try:
+                return result_of(await runner.run(command, files, task.deadline_seconds / 3, tests=True))
+            except AgentError as broken:
+                if (
+                    broken.retryable
+                    or files is not tree
+                    or not await _can_prepare(commands, await read_base())
+                ):
+                    raise
+                return Tested(outcome=REGRESSED, detail=broken.reason, cause=cause_in(broken.reason))
+
+        return await compare(run, tree, [read_base])
 
     async def _try(self, commands: SnapshotCommands, task: Task, work: TrialWork) -> Tested:
         """Run the check with a tester's tests. A check that failed all along blames nobody."""
-        seconds = task.deadline_seconds / 4
-        run = partial(commands.run, work.command, seconds=seconds, prepare=work.prepare, tests=False)
-        here, before = await run(await self._tree_of(task, work.held)), None
-        if here.sandbox != "none" and here.exit_code != 0:
-            before = await run(await self._tree_of(task, work.untested))
-            if before.exit_code != 0:  # the author's edits may include failing tests of an earlier round
-                before = await run(await self._snapshots.read(task.workspace, work.held.snapshot))
-        outcome, output = outcome_of(here, before), output_of(here)
-        return Tested(outcome=outcome, detail=output, cause="" if outcome == "passed" else cause_in(output))
+
+        async def run(files: SnapshotTree) -> Tested:
+            return result_of(await commands.run(work.command, files, task.deadline_seconds / 4))
+
+        baselines = (
+            partial(self._tree_of, task, work.untested),
+            # The author's edits may include failing tests of an earlier round.
+            partial(self._snapshots.read, task.workspace, work.held.snapshot),
+        )
+        return await compare(run, await self._tree_of(task, work.held), baselines)
 
     async def _tree_of(self, task: Task, held: HeldProposal) -> SnapshotTree:
         if self._held is None:
@@ -150,19 +140,18 @@ class RunnerTasks(Executor):
         return with_edits(tree, [file_change(edit, tree) for edit in proposed.edits])
 
     async def _base(self, task: Task, test: bytes) -> SnapshotTree:
-        """The workspace without any change, but for the test."""
+        """Return the base commit with the test file added."""
         return (await self._snapshots.read(task.workspace, 0)).with_file(task.path, test)
 
 
 async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: SnapshotTree) -> Checked:
+    commands = commands.with_setup(check=work.command, check_report=work.check_report)
     seconds = task.deadline_seconds * 2 / 3
     if work.is_preflight:
         seconds = min(seconds, CHECK_SECONDS)
-        checked = await run_preflight(commands, tree, work.prepare, work.command, seconds, work.check_report)
-        return await with_hook_trial(checked, HookRunner(task.hooks, commands, work.prepare, seconds), tree)
-    outcome = await commands.run(
-        work.command, tree, seconds, prepare=work.prepare, tests=False, report=work.check_report
-    )
+        checked = await run_preflight(commands, tree, seconds)
+        return await with_hook_trial(checked, HookRunner(task.hooks, commands, seconds), tree)
+    outcome = await commands.run(work.command, tree, seconds)
     return Checked(
         passed=outcome.exit_code == 0,
         executed=outcome.sandbox != "none",
@@ -173,26 +162,11 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
     )
 
 
-async def _can_prepare(commands: SnapshotCommands, work: RunWork, tree: SnapshotTree) -> bool:
+async def _can_prepare(commands: SnapshotCommands, tree: SnapshotTree) -> bool:
     try:
-        return not work.prepare or bool(await commands.prepare(work.prepare, tree))
+        await commands.prepare(tree)
     except AgentError as error:
         if error.retryable:
             raise
         return False
-
-
-def outcome_of(here: CommandOutcome, before: CommandOutcome | None) -> str:
-    """What a run shows of the change, as a difference from the base commit."""
-    if here.sandbox == "none":
-        return "not_executed"
-    if here.exit_code == 0:
-        return "passed"
-    return "regressed" if before is not None and before.exit_code == 0 else "failed"
-
-
-def cause_in(output: str) -> str:
-    """The last error that a test run has printed (pytest begins it with an E), or else its last line."""
-    lines = [line.removeprefix("E ").strip() for line in output.splitlines() if line.strip()]
-    errors = [line for line in lines if _ERROR.match(line)]
-    return (errors or lines or ["without output"])[-1][:MAX_CAUSE_CHARS]
+    return True

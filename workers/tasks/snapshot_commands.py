@@ -7,10 +7,10 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Any, Self
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.excerpts import first_names, last_lines
-from codeconvoy.schemas.services import Services
 from codeconvoy.workers.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.prepared import Prepared
@@ -20,9 +20,10 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome, not_executed, run
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
 from codeconvoy.workers.sandbox.sandbox import Stdio
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 
 OUTPUT_CHARS = 8_000
-"""Of the end of what a command writes."""
+"""The length of the end of a command's output that is kept."""
 _PATHS_SHOWN = 3
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
@@ -32,16 +33,24 @@ class SnapshotCommands:
     """Runs each command in a sandbox of its own, without a network."""
 
     preparations: Preparations
-    directory: str = ""
-    """The folder of the repository in which `prepare` and the commands start; empty: the top."""
+    setup: CheckSetup = field(default_factory=CheckSetup)
     log: CommandLog = field(default_factory=CommandLog)
     """Receives the whole output of `prepare` and the commands."""
-    services: Services = field(default_factory=dict)
-    """The servers that run beside each command, but not beside `prepare`."""
 
-    async def prepare(self, command: str, tree: SnapshotTree) -> Prepared:
-        """Run the job's `prepare` on a snapshot, unless its result can be reused. See `Preparations.get`."""
-        return await self.preparations.get(command, tree, directory=self.directory, log=self.log)
+    def with_setup(self, **changes: Any) -> Self:
+        """Return a copy in which some fields of the setup are replaced."""
+        return replace(self, setup=replace(self.setup, **changes))
+
+    async def prepare(self, tree: SnapshotTree) -> Prepared | None:
+        """Run `prepare` on a snapshot, unless its result can be reused. Return None if there is no `prepare`.
+
+        Raises:
+            AgentError: the command has failed.
+        """
+        setup = self.setup
+        if not setup.prepare:
+            return None
+        return await self.preparations.get(setup.prepare, tree, directory=setup.directory, log=self.log)
 
     async def run(
         self,
@@ -49,22 +58,16 @@ class SnapshotCommands:
         tree: SnapshotTree,
         seconds: float,
         *,
-        prepare: str,
-        tests: bool,
+        tests: bool = False,
         stdio: Stdio | None = None,
-        report: str = "",
         arguments: Sequence[str] = (),
     ) -> CommandOutcome:
-        """Run a command on a snapshot.
+        """Run a line of /bin/sh on a prepared snapshot, beside the services, and read the test report.
 
         Args:
-            command: a line for /bin/sh.
-            tree: the snapshot.
             seconds: the time limit of the command, without `prepare`.
-            prepare: the job's command that installs what the snapshot depends on; empty: there is none.
             tests: see `command_run.run`.
             stdio: connects the command to the user of `convoy shell`.
-            report: the job's `check_report`.
             arguments: the command's `"$@"`. They are appended if it does not use them.
 
         Raises:
@@ -73,9 +76,7 @@ class SnapshotCommands:
         ending = "was interrupted"
         with self.log.section(lambda: f"{_describe_files(tree)}: {ending}") as log:
             try:
-                outcome = await replace(self, log=log)._run(
-                    command, tree, seconds, prepare, tests, stdio, report, arguments
-                )
+                outcome = await replace(self, log=log)._run(command, tree, seconds, tests, stdio, arguments)
             except AgentError:
                 ending = "prepare failed"
                 raise
@@ -87,17 +88,16 @@ class SnapshotCommands:
         command: str,
         tree: SnapshotTree,
         seconds: float,
-        prepare: str,
         tests: bool,
         stdio: Stdio | None,
-        report: str,
         arguments: Sequence[str],
     ) -> CommandOutcome:
         try:
-            prepared = await self.prepare(prepare, tree) if prepare else None
+            prepared = await self.prepare(tree)
         except Unavailable as why:
             return not_executed(why)
-        warm = await self.preparations.warm_start(prepare, tree, prepared, directory=self.directory)
+        setup, report = self.setup, self.setup.check_report
+        warm = await self.preparations.warm_start(setup.prepare, tree, prepared, directory=setup.directory)
         warm.describe(self.log)
         prepared = warm.files
         limits = limits_on(tree, seconds)
@@ -110,11 +110,11 @@ class SnapshotCommands:
             collect=None if stdio or arguments else partial(warm.keep, command),
             policy=self.preparations.policy.for_project(tree.clone),
             tests=tests,
-            directory=self.directory,
+            directory=setup.directory,
             log=self.log if stdio is None else None,
             stdio=stdio,
-            junit=posixpath.normpath(posixpath.join(self.directory, report)) if report else "",
-            services=self.services,
+            junit=posixpath.normpath(posixpath.join(setup.directory, report)) if report else "",
+            services=setup.services,
         )
 
 
@@ -139,19 +139,19 @@ def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
 
 
 def limits_on(tree: SnapshotTree, seconds: float) -> Limits:
-    """The limits of a command that runs on a copy of these files."""
+    """Return the limits of a command that runs on a copy of these files."""
     return replace(
         FOR_CHECKOUTS,
         wall_seconds=seconds,
         cpu_seconds=math.ceil(seconds) * (os.cpu_count() or 1),  # one process may use all of them
-        # Of what it writes. The checkout comes on top.
+        # The limits are for the files that the command writes, so the checkout is added.
         disk_bytes=FOR_CHECKOUTS.disk_bytes + tree.size,
         files=FOR_CHECKOUTS.files + 2 * len(tree.files),
     )
 
 
 def output_of(outcome: CommandOutcome) -> str:
-    """The end of what a command has written, without blank lines around it: many views show one line."""
+    """Return the end of a command's output, without blank lines around it: many views show one line."""
     return last_lines(outcome.output_tail.decode("utf-8", "replace").strip(), OUTPUT_CHARS)
 
 

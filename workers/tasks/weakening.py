@@ -14,18 +14,19 @@ from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.judge import Judgement, judge_files
 
 
-def judge_edits_of(tree: SnapshotTree, edits: Iterable[FileChange], check: str, directory: str) -> Judgement:
+def judge_edits_of(tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup) -> Judgement:
     """Judge some edits of a snapshot. Reads files."""
 
     def content(entry: Entry | None) -> bytes | None:
         return None if entry is None else tree.contents.read(entry.blob)
 
     files = [EditedFile(edit.path, content(edit.before), edit.content) for edit in edits]
-    return judge_files(files, check, directory, lambda path: content(tree.files.get(path)))
+    return judge_files(files, setup.check, setup.directory, lambda path: content(tree.files.get(path)))
 
 
 async def judge_answer(context: Context, proposed: Proposed, check: str) -> Proposed:

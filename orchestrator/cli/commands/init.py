@@ -4,7 +4,6 @@ import asyncio
 import os
 import shutil
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -38,6 +37,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
 
@@ -95,7 +95,7 @@ def init(
         services=replaced.services,
         hooks=replaced.hooks,
     )
-    trial = None if no_preflight else local_commands(settings, "", CommandLog())
+    trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
     chosen = with_services_and_hooks(chosen, tree, start.directory, trial)
     if not chosen.check:
         stderr().print(
@@ -184,10 +184,15 @@ def _try_commands(
     settings: Settings, tree: SnapshotTree, directory: str, chosen: JobDefaults, fallback: JobDefaults
 ) -> JobDefaults:
     """Return the chosen defaults if their commands work, or the fallback if only their report does not."""
-    commands = replace(local_commands(settings, directory, printed_log()), services=chosen.services)
-    result = asyncio.run(
-        run_preflight(commands, tree, chosen.prepare, chosen.check, report=chosen.check_report)
+    setup = CheckSetup(
+        check=chosen.check,
+        prepare=chosen.prepare,
+        directory=directory,
+        check_report=chosen.check_report,
+        services=chosen.services,
     )
+    commands = local_commands(settings, setup, printed_log())
+    result = asyncio.run(run_preflight(commands, tree))
     if chosen != fallback and REPORT_REMEDY in result.remedy:
         stderr().print("Note: the check wrote no test report. Trying it without one")
         return _try_commands(settings, tree, directory, fallback, fallback)
@@ -197,7 +202,7 @@ def _try_commands(
             "--no-preflight writes the file without trying them"
         )
         raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
-    hooks = HookRunner(chosen.hooks, commands, chosen.prepare, CHECK_SECONDS)
+    hooks = HookRunner(chosen.hooks, commands, CHECK_SECONDS)
     result = asyncio.run(with_hook_trial(result, hooks, tree))
     stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))
     if result.remedy:

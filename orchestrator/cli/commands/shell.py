@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.project.terminal import STANDARD, is_interactive, o
 from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.diagnosis import remedy_for_prepare
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
 
@@ -58,28 +59,23 @@ def shell(
         stderr().print(plain(f"Warning: the checkout lacks {describe_missing(tree)}"))
     words = command or [_SHELL]
     line = words[0] if len(words) == 1 else shlex.join(words)
-    commands = replace(local_commands(settings, start.directory, printed_log()), services=defaults.services)
+    setup = CheckSetup(prepare=prepare, directory=start.directory, services=defaults.services)
+    commands = local_commands(settings, setup, printed_log())
     for problem in commands.preparations.policy.toolchains.problems:
         stderr().print(plain(f"Warning: {problem}"))
     try:
-        raise typer.Exit(asyncio.run(_run(commands, tree, prepare, line)))
+        raise typer.Exit(asyncio.run(_run(commands, tree, line)))
     except AgentError as error:
         remedy = f"{remedy_for_prepare(prepare, error.reason)}. To look around: convoy shell --prepare ''"
         raise BadInput("prepare", error.reason, remedy) from error
 
 
-async def _run(commands: SnapshotCommands, tree: SnapshotTree, prepare: str, line: str) -> int:
-    if prepare:  # before the terminal is in raw mode, in which Ctrl-C would not stop it
-        await commands.prepare(prepare, tree)
+async def _run(commands: SnapshotCommands, tree: SnapshotTree, line: str) -> int:
+    await commands.prepare(tree)  # before the terminal is in raw mode, in which Ctrl-C would not stop it
     has_terminal = is_interactive()
     with relayed_terminal() if has_terminal else nullcontext(STANDARD) as stdio:
         outcome = await replace(commands, log=CommandLog()).run(
-            on_terminal(line) if has_terminal else line,
-            tree,
-            SECONDS,
-            prepare=prepare,
-            tests=False,
-            stdio=stdio,
+            on_terminal(line) if has_terminal else line, tree, SECONDS, stdio=stdio
         )
     if outcome.failed_service is not None:
         raise Unavailable("Sandbox", output_of(outcome), "Correct the service in convoy.toml")

@@ -66,8 +66,8 @@ async def edit(runs: AgentRuns) -> Proposed:
     draft = await load_draft(tools, task)
     async with runs.open(draft) as run:
         view = await tools.workspaces.view(task.workspace)
-        seconds = task.deadline_seconds / CHECK_SHARE
-        check = AgentCheck(view.base.check if view else "", seconds, runs.commands, runs.prepare)
+        commands = runs.commands.with_setup(check=view.base.check if view else "")
+        check = AgentCheck(commands, task.deadline_seconds / CHECK_SHARE)
         hooks = runs.hooks(lambda path: not outside_of(task, [path]))
         began = None if draft else await read_earlier_start(tools.records, task)
         first = EditRound(tools, run, check, began, hooks=hooks)
@@ -176,7 +176,7 @@ class EditRound:
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (output := await self._check.failure(tree, reconciled.made.edits)):
-            objection = failed_check(self._check.command, output)
+            objection = failed_check(self._check.commands.setup.check, output)
             self._weakening.has_failed_check = True
         if objection is None:
             self._objection = ""
@@ -310,7 +310,7 @@ class EditRound:
         proposed = proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
         said = (self.run.summary or self.run.answer) if messages.last_feedback(self.task) else ""
         result = msgspec.structs.replace(proposed.result, delivered=self.run.inbox.delivered, reply=said)
-        proposed = await self._weakening.add_to(proposed, made.edits, self._check.command)
+        proposed = await self._weakening.add_to(proposed, made.edits, self._check.commands.setup)
         return self.others.record(msgspec.structs.replace(proposed, result=result), reconciled)
 
     async def _offset_of_base(self, change: FileChange) -> int:

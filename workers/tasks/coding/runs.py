@@ -35,6 +35,7 @@ from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.sandbox.services import SandboxServices
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.hooks.runner import HookRunner
@@ -81,15 +82,14 @@ class AgentRuns:
 
     def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
         self.tools, self.task = tools, task
-        self.commands = SnapshotCommands(tools.preparations, task.directory, log, services=task.services)
-        self.prepare: str = getattr(task.work, "prepare", "")
+        self.commands = SnapshotCommands(tools.preparations, CheckSetup.of_task(task), log)
         self.warnings: list[str] = []
         """The requests that the agent's sandbox has refused, and hooks that could not run."""
 
     def hooks(self, may_write: Callable[[str], bool]) -> AgentHooks:
         """Return the job's hooks, for a task that may edit the paths which `may_write` accepts."""
         task = self.task
-        runner = HookRunner(task.hooks, self.commands, self.prepare, task.deadline_seconds / HOOKS_SHARE)
+        runner = HookRunner(task.hooks, self.commands, task.deadline_seconds / HOOKS_SHARE)
         return AgentHooks(runner, may_write, self.warnings.append, task.terms.protect)
 
     @asynccontextmanager
@@ -103,8 +103,8 @@ class AgentRuns:
         tree = await tools.checkouts.snapshots.read(task.workspace, begun.snapshot)
         check_directory(tree, task.directory)
         # This reference must outlive the sandbox: it holds the lock that prevents eviction from the cache.
-        prepared = await self._run_prepare(tree) if self.prepare else None
-        warm = await tools.preparations.warm_start(self.prepare, tree, prepared, directory=task.directory)
+        prepared = await self._run_prepare(tree)
+        warm = await tools.preparations.warm_start(task.prepare, tree, prepared, directory=task.directory)
         prepared = warm.files
         async with await self._open_sandbox(tree, prepared) as sandbox, AsyncExitStack() as stack:
             conflicts: Mapping[str, str] = {}
@@ -204,14 +204,12 @@ class AgentRuns:
             policy=self.tools.preparations.policy.for_project(tree.clone),
         )
 
-    async def _run_prepare(self, tree: SnapshotTree) -> Prepared:
+    async def _run_prepare(self, tree: SnapshotTree) -> Prepared | None:
         """Run `prepare` for an agent. If a landed change has broken it, the agent gets the base's result."""
         try:
-            return await self.commands.prepare(self.prepare, tree)
+            return await self.commands.prepare(tree)
         except AgentError as error:
             if error.retryable or tree.number == 0:
                 raise
         self.commands.log.note("[the agent starts with the result of the base commit instead]")
-        return await self.commands.prepare(
-            self.prepare, await self.tools.checkouts.snapshots.read(self.task.workspace, 0)
-        )
+        return await self.commands.prepare(await self.tools.checkouts.snapshots.read(self.task.workspace, 0))

@@ -11,6 +11,7 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.weakening import judge_edits_of, reason_in, with_findings
 
 
@@ -38,10 +39,9 @@ class WeakeningNotes:
         if is_marked or not self.is_explained:
             self.reason, self.is_explained = reason_in(message) or self.reason, is_marked
 
-    async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], check: str) -> Proposed:
+    async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
         """Return the proposal of these edits with its findings."""
-        tree, directory = self.run.checkout.tree, self.run.task.directory
-        judgement = await asyncio.to_thread(judge_edits_of, tree, edits, check, directory)
+        judgement = await asyncio.to_thread(judge_edits_of, self.run.checkout.tree, edits, setup)
         if self.has_failed_check:
             proposed = replace(proposed, terms=replace(proposed.terms, has_failed_check=True))
         return with_findings(proposed, judgement, self.reason)

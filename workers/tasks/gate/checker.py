@@ -18,6 +18,7 @@ from codeconvoy.workers.sandbox.causes import with_cause
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.sandbox.junit import argument_for
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.gate.search import CheckRun
@@ -82,23 +83,13 @@ class SandboxChecker(Checker):
 
     async def _run(self, request: CheckRequest) -> CheckRun:
         head = request.stack.head
-        settings = head.base.gate
-        assert settings is not None, "only a workspace with a gate has a stack"
-        command = settings.recheck if request.arguments else head.base.check
+        setup = CheckSetup.of_gate(head.base)
+        command = setup.recheck if request.arguments else setup.check
         below = await self.snapshots.read(head.name, head.changes)
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
-        log = request.log or CommandLog()
-        commands = SnapshotCommands(self.preparations, settings.directory, log, services=settings.services)
+        commands = SnapshotCommands(self.preparations, setup, request.log or CommandLog())
         try:
-            ended = await commands.run(
-                command,
-                tree,
-                request.seconds,
-                prepare=settings.prepare,
-                tests=False,
-                report=settings.check_report,
-                arguments=request.arguments,
-            )
+            ended = await commands.run(command, tree, request.seconds, arguments=request.arguments)
         except AgentError as error:
             if error.retryable:
                 raise

@@ -10,6 +10,7 @@ from codeconvoy.schemas.proposals import ProposalPayload, Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, GateWork, Task
 from codeconvoy.workers.projection.protocol import Workspaces, WorkspaceView
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.gate.gate import Gate
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -48,11 +49,9 @@ class GateTasks(Executor):
         """Run a preflight. If it has run the gate's own check to its end, its snapshot is green or red."""
         clock = asyncio.get_running_loop().time
         begun = clock()
-        made, settings = await self.runner.execute(task), head.base.gate
-        assert settings is not None, "checked by the caller"
-        ran = work.command, work.prepare, task.directory, work.check_report
-        is_same = ran == (head.base.check, settings.prepare, settings.directory, settings.check_report)
-        is_same = is_same and task.services == settings.services
+        made = await self.runner.execute(task)
+        ran = CheckSetup.of_task(task, work.command, work.check_report)
+        is_same = ran == replace(CheckSetup.of_gate(head.base), recheck="")
         if is_same and isinstance(made, Proposed) and isinstance(found := made.result, Checked):
             checked = replace(head, changes=made.snapshot)
             if found.passed:

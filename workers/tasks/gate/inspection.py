@@ -19,6 +19,7 @@ from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.causes import find_failed_tests
 from codeconvoy.workers.sandbox.junit import JunitReport
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.gate.checker import CheckRequest, with_prefix
 from codeconvoy.workers.tasks.gate.memory import CheckMemory
 from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
@@ -119,7 +120,7 @@ class Inspection:
                 FileChange(path, old.files.get(path), entry, new.contents.read(entry.blob) if entry else None)
                 for path, entry in sorted(new.files.since(old.files).items())
             ]
-            return judge_edits_of(old, edits, self.stack.head.base.check, self._settings.directory)
+            return judge_edits_of(old, edits, CheckSetup.of_gate(self.stack.head.base))
 
         return await asyncio.to_thread(judge)
 

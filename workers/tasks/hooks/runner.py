@@ -5,7 +5,7 @@ import os
 import posixpath
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import msgspec
 
@@ -79,7 +79,6 @@ class HookRunner:
     hooks: str
     """The job's `hooks`."""
     commands: SnapshotCommands
-    prepare: str
     seconds: float
     """The time limit of one run."""
 
@@ -121,10 +120,10 @@ class HookRunner:
 
     async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
         commands, manager = self.commands, manager_of(self.hooks)
-        at_top = replace(commands, directory="")
+        setup = commands.setup
         try:
-            prepared = await commands.prepare(self.prepare, after) if self.prepare else None
-            tools = await at_top.prepare(manager.install, after) if manager.install else None
+            prepared = await commands.prepare(after)
+            tools = await commands.with_setup(prepare=manager.install, directory="").prepare(after)
         except AgentError as error:
             if error.retryable:
                 raise
@@ -139,13 +138,13 @@ class HookRunner:
             if tools is not None:
                 await tools.install(place)
             servers = SandboxServices(
-                place, commands.services, commands.log, directory=commands.directory, read_only=after.shared
+                place, setup.services, commands.log, directory=setup.directory, read_only=after.shared
             )
             try:
                 await servers.start()
                 base = await asyncio.to_thread(before.commit)
                 session = await place.start(
-                    ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, commands.directory],
+                    ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory],
                     read_only=after.shared,
                     stderr=asyncio.subprocess.STDOUT,
                 )

@@ -12,6 +12,7 @@ from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.junit import argument_for, parse_report
 from codeconvoy.workers.sandbox.junit_files import MAX_FILE_BYTES, JunitFiles
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from tests.support.git_repos import repository
 
 REPORTS = Path(__file__).parents[3] / "data" / "junit"
@@ -101,9 +102,10 @@ def test_a_retry_counts_if_the_tool_accepts_it(tmp_path, suite, attempts, status
     report = f'<testsuite name="{suite}">{"".join(cases)}</testsuite>'
     repo = repository(tmp_path / "repo", {"made": report.encode()})
     settings = load_settings(cache=tmp_path / "cache")
-    commands, tree = local_commands(settings, "", CommandLog()), local_tree(settings, str(repo), "HEAD")
+    commands = local_commands(settings, CheckSetup(check_report="r.xml"), CommandLog())
+    tree = local_tree(settings, str(repo), "HEAD")
     line = f"cp made r.xml; exit {status}"
-    outcome = asyncio.run(commands.run(line, tree, 60, prepare="", tests=False, report="r.xml"))
+    outcome = asyncio.run(commands.run(line, tree, 60))
     assert (outcome.exit_code, len(outcome.junit.failed)) == (has_failed, has_failed)
 
 
@@ -155,10 +157,9 @@ def test_only_regular_files_that_the_command_wrote_count(tmp_path):
 def test_names_are_arguments_and_the_report_overrules_the_exit_status(tmp_path, printing):
     repo = repository(tmp_path / "repo", {"web/made": failing("a")})
     settings = load_settings(cache=tmp_path / "cache")
-    commands, tree = local_commands(settings, "web", CommandLog()), local_tree(settings, str(repo), "HEAD")
+    commands = local_commands(settings, CheckSetup(directory="web", check_report="../r.xml"), CommandLog())
+    tree = local_tree(settings, str(repo), "HEAD")
     line, names = f"cp made ../r.xml; {printing}", ["$(echo x); 'y", "*"]
-    outcome = asyncio.run(
-        commands.run(line, tree, 60, prepare="", tests=False, report="../r.xml", arguments=names)
-    )
+    outcome = asyncio.run(commands.run(line, tree, 60, arguments=names))
     assert outcome.output_tail == b"[$(echo x); 'y][*]\nexit status 0, but its report lists 'a' as failed\n"
     assert outcome.exit_code == 1

@@ -8,6 +8,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.preflight import run_preflight
 from tests.support.git_repos import repository
@@ -26,10 +27,9 @@ def preflight(tmp_path, check, prepare="", directory="", seconds=60, report=""):
     repo = repository(tmp_path / "repo", FILES)
     (repo / ".env").write_text("SHOP_KEY=made-up\n")
     settings = load_settings(cache=tmp_path / "cache")
-    commands = local_commands(settings, directory, CommandLog())
-    return asyncio.run(
-        run_preflight(commands, local_tree(settings, str(repo), "HEAD"), prepare, check, seconds, report)
-    )
+    setup = CheckSetup(check=check, prepare=prepare, directory=directory, check_report=report)
+    commands = local_commands(settings, setup, CommandLog())
+    return asyncio.run(run_preflight(commands, local_tree(settings, str(repo), "HEAD"), seconds))
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,8 @@ from codeconvoy.schemas.results import Checked, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Work
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.tasks.runner_tasks import RunnerTasks, cause_in
+from codeconvoy.workers.tasks.comparison import cause_in
+from codeconvoy.workers.tasks.runner_tasks import RunnerTasks
 from tests.support.git_repos import repository
 from tests.support.git_world import GitWorld
 from tests.support.task_world import a_task

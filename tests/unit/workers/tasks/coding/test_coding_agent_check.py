@@ -9,6 +9,7 @@ import pytest
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.sandbox.command_run import not_executed
+from codeconvoy.workers.tasks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.coding.check import AgentCheck
 from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
 from tests.support.checkout_world import CheckoutWorld, collect
@@ -38,8 +39,8 @@ def test_only_a_failure_of_the_edits_is_reported(
     checkout = CheckoutWorld(tmp_path, FILES).open()
     for path, content in edits.items():
         (checkout.path / path).write_bytes(content)
-    commands = SnapshotCommands(Preparations(tmp_path))
-    one = AgentCheck(check, 10, commands, PREPARE)
+    commands = SnapshotCommands(Preparations(tmp_path), CheckSetup(check=check, prepare=PREPARE))
+    one = AgentCheck(commands, 10)
     assert asyncio.run(one.failure(checkout.tree, collect(checkout).edits)).rpartition("\n")[2] == failure
 
 
@@ -56,7 +57,7 @@ def test_a_flaky_run_or_an_outage_is_not_reported(tmp_path: Path, failing: set[i
                 raise AgentError("the download was dropped")
             return await super().run(fault if is_down else command, *arguments, **options)
 
-    check = AgentCheck("true", 10, Unsteady(Preparations(tmp_path)))
+    check = AgentCheck(Unsteady(Preparations(tmp_path), CheckSetup(check="true")), 10)
     assert not asyncio.run(check.failure(checkout.tree, collect(checkout).edits))
 
 
@@ -70,15 +71,15 @@ def test_a_failed_service_is_no_evidence_that_the_check_passes_without_the_edits
                 return not_executed(ServiceFailed("db", "was not ready after 120 s"))
             return await super().run(command, tree, *arguments, **options)
 
-    check = AgentCheck("false", 10, Unsteady(Preparations(tmp_path)))
+    check = AgentCheck(Unsteady(Preparations(tmp_path), CheckSetup(check="false")), 10)
     assert not asyncio.run(check.failure(checkout.tree, collect(checkout).edits))
 
 
 def test_each_stored_run_names_its_files_and_its_end(tmp_path: Path) -> None:
     checkout = CheckoutWorld(tmp_path, FILES).open()
     (checkout.path / "a.py").write_bytes(b"x = 2\n")
-    commands = SnapshotCommands(Preparations(tmp_path))
-    asyncio.run(AgentCheck("grep 1 a.py", 10, commands).failure(checkout.tree, collect(checkout).edits))
+    commands = SnapshotCommands(Preparations(tmp_path), CheckSetup(check="grep 1 a.py"))
+    asyncio.run(AgentCheck(commands, 10).failure(checkout.tree, collect(checkout).edits))
     failed = "=== the base commit with edits of a.py: failed with exit status 1 ===\n"
     failed += "$ grep 1 a.py\n[exit status 1]\n"
     passed = "=== the base commit without edits: passed ===\n$ grep 1 a.py\nx = 1\n[exit status 0]\n"

@@ -1,0 +1,48 @@
+"""The settings with which a project's check and tests run, as one value.
+
+The records keep these fields apart: a task has some, its work has others, and a gate has a copy of its own.
+"""
+
+from dataclasses import dataclass, field
+from typing import Self
+
+from codeconvoy.schemas.services import Services
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.workspace.state import Base
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CheckSetup:
+    """How a project is prepared and checked. The fields mean what those of a job mean."""
+
+    check: str = ""
+    prepare: str = ""
+    directory: str = ""
+    check_report: str = ""
+    recheck: str = ""
+    services: Services = field(default_factory=dict)
+
+    @classmethod
+    def of_task(cls, task: Task, check: str = "", check_report: str = "") -> Self:
+        """Return the setup in which a task runs a check."""
+        return cls(
+            check=check,
+            prepare=task.prepare,
+            directory=task.directory,
+            check_report=check_report,
+            services=task.services,
+        )
+
+    @classmethod
+    def of_gate(cls, base: Base) -> Self:
+        """Return the setup of a workspace's gate."""
+        gate = base.gate
+        assert gate is not None, "the workspace has a gate"
+        return cls(
+            check=base.check,
+            prepare=gate.prepare,
+            directory=gate.directory,
+            check_report=gate.check_report,
+            recheck=gate.recheck,
+            services=gate.services,
+        )

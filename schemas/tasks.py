@@ -330,6 +330,35 @@ class Task(_Part, frozen=True, kw_only=True):
         return "\n\n".join((self.goal, *map(str, self.messages)))
 
     @property
+    def writable(self) -> tuple[str, ...]:
+        """The files that an agent without a checkout may write."""
+        if isinstance(self.work, EditWork):
+            return (self.path, *self.work.also)
+        return (self.subject,) if isinstance(self.work, TestWork | MergeWork) else ()
+
+    @property
+    def author_reply(self) -> str:
+        """The author's reply to earlier votes, if the task is a review."""
+        return self.work.reply if isinstance(self.work, ReviewWork) else ""
+
+    @property
+    def plan_scope(self) -> PlanWork | None:
+        """The roles and files that a plan may name; None if the task is not to plan."""
+        return self.work if isinstance(self.work, PlanWork) else None
+
+    @property
+    def merge(self) -> MergeTry | None:
+        """The try to merge; None if the task is not a merge."""
+        return self.work.merge if isinstance(self.work, MergeWork) else None
+
+    @property
     def merge_number(self) -> int:
         """The number of the try to merge; 0: the task is no merge."""
-        return self.work.merge.number if isinstance(self.work, MergeWork) else 0
+        return self.merge.number if self.merge else 0
+
+    def in_first_round(self) -> "Task":
+        """Return the task as it was before any of its work was sent back."""
+        work = self.work
+        if isinstance(work, EditWork | TestWork):
+            work = msgspec.structs.replace(work, feedback=())
+        return msgspec.structs.replace(self, round=1, former=None, work=work)

@@ -10,6 +10,7 @@ from codeconvoy.schemas import results, tasks
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.proposals import Unmerged, Void
+from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.topics import file_key
 
 
@@ -22,6 +23,10 @@ class WorkRules:
     result: type[results.Result]
     role: str = ""
     """The service role whose queue and executor handle the work. Empty: the job names an agent's role."""
+    agent_kind: RoleKind | None = None
+    """The kind of role whose agent can do the work. None: it needs no agent."""
+    extends_held: bool = False
+    """The result is a held proposal with further edits, so it repeats the merge of that proposal."""
     is_stored: bool = False
     """The result costs tokens or minutes, so it is stored and replayed if the task is delivered again."""
     is_authored: bool = False
@@ -53,14 +58,28 @@ class WorkRules:
 
 _KINDS: Mapping[type[tasks.Work], WorkRules] = {
     tasks.EditWork: WorkRules(
-        "edit", results.Worked, is_stored=True, is_authored=True, takes_messages=True, runs_commands=True
+        "edit",
+        results.Worked,
+        agent_kind=RoleKind.EDIT,
+        is_stored=True,
+        is_authored=True,
+        takes_messages=True,
+        runs_commands=True,
     ),
-    tasks.TestWork: WorkRules("test", results.Worked, is_stored=True, is_authored=True),
-    tasks.ReviewWork: WorkRules("review", results.Reviewed, is_stored=True, is_judgement=True),
-    tasks.AddTestsWork: WorkRules("tests", results.Worked, is_stored=True),
+    tasks.TestWork: WorkRules(
+        "test", results.Worked, agent_kind=RoleKind.TEST, is_stored=True, is_authored=True
+    ),
+    tasks.ReviewWork: WorkRules(
+        "review", results.Reviewed, agent_kind=RoleKind.REVIEW, is_stored=True, is_judgement=True
+    ),
+    tasks.AddTestsWork: WorkRules(
+        "tests", results.Worked, agent_kind=RoleKind.TEST, extends_held=True, is_stored=True
+    ),
     tasks.TrialWork: WorkRules("tests", results.Tested, RUNNER_ROLE, is_stored=True, runs_commands=True),
     tasks.ReleaseWork: WorkRules("release", results.Worked, MERGE_ROLE),
-    tasks.PlanWork: WorkRules("plan", results.Planned, is_stored=True, is_essential=True),
+    tasks.PlanWork: WorkRules(
+        "plan", results.Planned, agent_kind=RoleKind.PLAN, is_stored=True, is_essential=True
+    ),
     tasks.RunWork: WorkRules(
         "run", results.Tested, RUNNER_ROLE, is_stored=True, runs_commands=True, is_judgement=True
     ),
@@ -73,7 +92,9 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
         is_essential=True,
         follows_close=True,
     ),
-    tasks.MergeWork: WorkRules("merge", results.Worked, MERGE_ROLE, continues_round=True, failure=Unmerged),
+    tasks.MergeWork: WorkRules(
+        "merge", results.Worked, MERGE_ROLE, agent_kind=RoleKind.MERGE, continues_round=True, failure=Unmerged
+    ),
     tasks.GateWork: WorkRules(
         "gate",
         results.Worked,

@@ -36,7 +36,9 @@ from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
+from codeconvoy.workers.tasks.context_agent import ContextAgent
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.change_feed import SimChangeFeed
@@ -194,7 +196,8 @@ class SimFleet(World):
         if role.kind is RoleKind.MERGE:
             return MergeTasks(handlers.files, handlers.records, agent)
         contexts = ContextReader(handlers.files, handlers.records)
-        return AgentTasks(role, agent, contexts, self._moved, process.instance, handlers.writer.waiters)
+        worker = ContextAgent(agent, contexts, self._moved, process.instance, handlers.writer.waiters)
+        return AgentTasks(worker, HeldProposals(handlers.files, handlers.records), role.lens)
 
 
 def _cancelled(job_id: str) -> bytes:

@@ -112,12 +112,20 @@ class Agent:
         program: Any = SimpleNamespace(preset=presets()["claude-code"])
         sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)
         run = Scripted(
-            program, self.task, sandbox, checkout, calls, none, conflicts=conflicts, session_id="s"
+            program=program,
+            task=self.task,
+            sandbox=sandbox,
+            checkout=checkout,
+            calls=calls,
+            activities=none,
+            conflicts=conflicts,
+            session_id="s",
         )
         run.script = script
         return EditRound(
             SimpleNamespace(instructions="", workspaces=log, checkouts=checkouts, agent_id="a"),
             run,
+            self.task.work,
             AgentCheck(SnapshotCommands(none), 1),
         )
 

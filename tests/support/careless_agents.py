@@ -195,7 +195,15 @@ class Story:
             else:
                 checkout, conflicts = await checkouts.reopen(sandbox.checkout, draft, newest, overlay)
             program, calls = SimpleNamespace(preset=presets()["claude-code"]), SimpleNamespace(spent=None)
-            run = ScriptedRun(program, task, sandbox, checkout, calls, None, conflicts=conflicts)
+            run = ScriptedRun(
+                program=program,
+                task=task,
+                sandbox=sandbox,
+                checkout=checkout,
+                calls=calls,
+                activities=None,
+                conflicts=conflicts,
+            )
             run.shell = await sandbox.start(["sh"])
             run.statuses = run.shell.lines()
             run.play = lambda *turn: self._take_turn(agent, *turn)
@@ -209,7 +217,7 @@ class Story:
             )
             ends = asyncio.get_running_loop().time() + 3_600
             try:
-                return await EditRound(tools, run, NO_CHECK).complete_and_store(draft, ends)
+                return await EditRound(tools, run, task.work, NO_CHECK).complete_and_store(draft, ends)
             finally:
                 await run.shell.kill()
 

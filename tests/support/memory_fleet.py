@@ -51,6 +51,8 @@ from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.store.partition_state import MemoryStore
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
+from codeconvoy.workers.tasks.context_agent import ContextAgent
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merge_tasks import MergeTasks
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.fakes.blobs import MemoryBlobs
@@ -213,9 +215,8 @@ class MemoryFleet:
         if declared.kind is RoleKind.MERGE:
             return handlers.for_executor(MergeTasks(handlers.files, handlers.records, agent))
         contexts = ContextReader(handlers.files, handlers.records)
-        tasks = AgentTasks(
-            declared, agent, contexts, self.moved, agent_id, self.waiters, tracing=self.tracing
-        )
+        worker = ContextAgent(agent, contexts, self.moved, agent_id, self.waiters, tracing=self.tracing)
+        tasks = AgentTasks(worker, HeldProposals(handlers.files, handlers.records), declared.lens)
         return handlers.for_executor(tasks)
 
     def _pool(self, role: str) -> PoolEngine:

@@ -21,7 +21,6 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.roles import Role
-from codeconvoy.schemas.tasks import PlanWork, ReviewWork, TestWork
 from codeconvoy.workers.agents.contract import (
     Agent,
     Answer,
@@ -222,9 +221,8 @@ def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> byt
     lists the tests and parts of the check that it weakens.
     """
     task = context.task
-    work = task.work
     document = {
-        "kind": _kind(context),
+        "kind": context.kind,
         "task": {
             "task_id": task.task_id,
             "job_id": task.job_id,
@@ -234,11 +232,11 @@ def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> byt
             "round": task.round,
             "goal": task.goal,
             "deadline_seconds": task.deadline_seconds,
-            "work": work,
+            "work": task.work,
         },
         "prompt": role.prompt,
         "may_write": list(writable(context)),
-        "feedback": feedback or getattr(work, "feedback", ()),
+        "feedback": feedback or task.feedback,
         "file": _file(context.file),
         "base": _file(context.base) if context.base else None,
         "others": [_file(file) for file in context.others],
@@ -266,20 +264,6 @@ def _regions(partial: PartialMerge) -> list[dict[str, object]]:
         }
         for region in partial.regions
     ]
-
-
-def _kind(context: Context) -> str:
-    if context.merge is not None:
-        return "merge"
-    match context.task.work:
-        case ReviewWork():
-            return "review"
-        case TestWork():
-            return "test"
-        case PlanWork():
-            return "plan"
-        case _:
-            return "edit"
 
 
 def _former(former: EarlierWork) -> dict[str, object]:

@@ -10,7 +10,9 @@ from typing import Protocol
 
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.findings import CheckFinding
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.repo_map.repo_map import RepoMap
@@ -86,6 +88,11 @@ class Context:
     """The last change that the files hold."""
     change: WholeChange | None = None
     """The held proposal that is tested or reviewed. `file` and `base` are then one of its files."""
+
+    @property
+    def kind(self) -> RoleKind | None:
+        """What the agent is asked to do; None if the task is not for an agent."""
+        return kind_of(self.task.work).agent_kind
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from pathlib import PurePosixPath
 from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
-from codeconvoy.schemas.tasks import EditWork, MergeWork, PlanWork, ReviewWork, TestWork
+from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, Plan, Vote
 from codeconvoy.workers.resolution import validate
@@ -29,6 +29,13 @@ DROPPED = "DROPPED:"
 _SAY_SO = f"Bring it in, or write {DROPPED} and the reason into the summary."
 MAX_NAMES = 20
 """Names that one objection lists."""
+_ANSWERS: Mapping[RoleKind, type[Answer]] = {
+    RoleKind.EDIT: Edits,
+    RoleKind.TEST: Edits,
+    RoleKind.MERGE: Edits,
+    RoleKind.REVIEW: Vote,
+    RoleKind.PLAN: Plan,
+}
 
 Validator = Callable[[Context, Answer], tuple[str, ...]]
 """Gives the objections to an answer; none lets it pass."""
@@ -41,31 +48,15 @@ def objections(context: Context, answer: Answer, validators: Sequence[Validator]
 
 def writable(context: Context) -> dict[str, bytes | None]:
     """The files that the task may write, as the agent was shown them; None is an absent one."""
-    task = context.task
-    match task.work:
-        case EditWork(also=also):
-            paths: tuple[str, ...] = (task.path, *also)
-        case TestWork(test_path=test_path):
-            paths = (test_path,)
-        case MergeWork():
-            paths = (task.path,)
-        case _:
-            paths = ()
     shown = {version.path: version.content for version in (*context.others, context.file)}
-    return {path: shown.get(path) for path in paths}
+    return {path: shown.get(path) for path in context.task.writable}
 
 
 def right_kind(context: Context, answer: Answer) -> tuple[str, ...]:
     """The answer is of the kind that the work asks for."""
-    match context.task.work:
-        case EditWork() | TestWork() | MergeWork():
-            wanted: type[Answer] = Edits
-        case ReviewWork():
-            wanted = Vote
-        case PlanWork():
-            wanted = Plan
-        case other:
-            return (f"No agent does {type(other).__name__}.",)
+    if context.kind is None:
+        return (f"No agent does {type(context.task.work).__name__}.",)
+    wanted = _ANSWERS[context.kind]
     return () if isinstance(answer, wanted) else (f"The answer must be {wanted.__name__.lower()}.",)
 
 
@@ -77,15 +68,15 @@ def within_task(context: Context, answer: Answer) -> tuple[str, ...]:
     found = [f"{path[:200]!r} is not a file of this task." for path in paths if path not in allowed]
     if len(set(paths)) < len(paths):
         found.append("A file is answered twice.")
-    if isinstance(context.task.work, TestWork) and any(file.content is None for file in answer.files):
+    if context.kind is RoleKind.TEST and any(file.content is None for file in answer.files):
         found.append("The test file must not be deleted.")
     return tuple(found)
 
 
 def not_emptied(context: Context, answer: Answer) -> tuple[str, ...]:
     """No file that had content becomes blank, unless the task asks for that; deleting is explicit."""
-    work = context.task.work
-    said = "\n".join((context.task.goal, *(work.feedback if isinstance(work, EditWork) else ())))
+    task = context.task
+    said = "\n".join((task.goal, *(task.feedback if context.kind is RoleKind.EDIT else ())))
     theirs = context.merge.theirs.content if context.merge is not None else None
     if theirs is not None and _blank(theirs):
         return ()  # the other side has emptied it
@@ -118,12 +109,9 @@ def python_parses(context: Context, answer: Answer) -> tuple[str, ...]:
 
 def keeps_definitions(context: Context, answer: Answer) -> tuple[str, ...]:
     """An edit drops no definition that the task does not speak of; moving one within the answer is fine."""
-    if not isinstance(answer, Edits):
+    if not isinstance(answer, Edits) or context.kind is not RoleKind.EDIT:
         return ()
-    work = context.task.work
-    if not isinstance(work, EditWork):
-        return ()
-    said, found = [context.task.goal, *work.feedback], list[str]()
+    said, found = [context.task.goal, *context.task.feedback], list[str]()
     # Of a file that would be blank `not_emptied` speaks.
     after = {f.path: f.content for f in answer.files if f.content is None or not _blank(f.content)}
     for path, names in dropped(writable(context), after).items():
@@ -135,7 +123,7 @@ def keeps_definitions(context: Context, answer: Answer) -> tuple[str, ...]:
 
 def has_unittests(context: Context, answer: Answer) -> tuple[str, ...]:
     """A Python test file holds a class with a test method, so that unittest finds something to run."""
-    if not isinstance(context.task.work, TestWork):
+    if context.kind is not RoleKind.TEST:
         return ()
     return tuple(
         f"{path!r} holds no class with a method whose name starts with 'test'."
@@ -153,20 +141,20 @@ def gives_reasons(context: Context, answer: Answer) -> tuple[str, ...]:
 
 def plan_in_scope(context: Context, answer: Answer) -> tuple[str, ...]:
     """A plan has tasks, each for a role of the job and a path inside the repository, none twice."""
-    work = context.task.work
-    if not isinstance(answer, Plan) or not isinstance(work, PlanWork):
+    scope = context.task.plan_scope
+    if not isinstance(answer, Plan) or scope is None:
         return ()
     tasks = answer.tasks
     if not 1 <= len(tasks) <= MAX_TASKS_PER_JOB:
         return (f"A plan has 1 to {MAX_TASKS_PER_JOB} tasks, this one has {len(tasks)}.",)
     found = [
-        f"{task.role!r} is no role of this job (they are {', '.join(work.roles)})."
+        f"{task.role!r} is no role of this job (they are {', '.join(scope.roles)})."
         for task in tasks
-        if task.role not in work.roles
+        if task.role not in scope.roles
     ]
     paths = [path for task in tasks for path in (task.path, *task.also, *task.reads)]
     found += [f"{path[:200]!r} is not a path inside the repository." for path in paths if not is_normal(path)]
-    directories = {str(parent) for path in work.files for parent in PurePosixPath(path).parents}
+    directories = {str(parent) for path in scope.files for parent in PurePosixPath(path).parents}
     found += [f"{path!r} is a directory: name files of it." for path in paths if path in directories]
     if len({(task.role, task.path) for task in tasks}) < len(tasks):
         found.append("A role has two tasks for one path: make them one.")

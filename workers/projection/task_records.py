@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing_extensions import override
 
 from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
-from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.projection.draft_parts import join_draft
 from codeconvoy.workers.projection.fields import Stored, results_field, results_in
@@ -55,7 +55,7 @@ class TaskRecords(Records):
 
 def task_ids(task: Task) -> tuple[str, ...]:
     """Return the id of a task, and its ids in the jobs that it continues, the latest first."""
-    return task.task_id, *(task.work.continues if isinstance(task.work, EditWork) else ())
+    return task.task_id, *task.continues
 
 
 async def latest_draft(records: Records, task: Task) -> StoredResult | None:

@@ -21,9 +21,10 @@ from codeconvoy.workers.roles.fleet_protocol import WorkerFleet
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_tasks import AgentTasks
-from codeconvoy.workers.tasks.coding.executor import CodingAgentTasks
+from codeconvoy.workers.tasks.coding.executor import CodingAgent
 from codeconvoy.workers.tasks.coding.runs import Tools
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.context_agent import ContextAgent
 from codeconvoy.workers.tasks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.gate.gate import Gate
@@ -126,7 +127,8 @@ class Handlers:
             return MergeTasks(self.files, self.records, agent)
         contexts, mapper = ContextReader(self.files, self.records), self._mapper(role)
         calls, tracing = chain.metrics.moved, self._fleet.tracing
-        return AgentTasks(role, agent, contexts, calls, self._agent_id, self._waiters, mapper, tracing)
+        worker = ContextAgent(agent, contexts, calls, self._agent_id, self._waiters, mapper, tracing)
+        return AgentTasks(worker, HeldProposals(self.files, self.records), role.lens)
 
     def _coding_agent_tasks(self, role: Role, chain: Chain, pause: Pause | None) -> Executor:
         fleet, settings = self._fleet, self._fleet.settings
@@ -149,10 +151,9 @@ class Handlers:
             user=UserSetup(os.environ, settings.own_machine),
             jobs=fleet.jobs(),
             transcripts=fleet.kept_prompts(),
-            lens=role.lens,
             folders=settings.folders,
         )
-        return CodingAgentTasks(tools)
+        return AgentTasks(CodingAgent(tools), tools.held, role.lens)
 
     def _mapper(self, role: Role) -> Mapper | None:
         """Return the maker of the repository's maps, if the role's agent is shown one."""

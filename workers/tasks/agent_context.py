@@ -1,14 +1,18 @@
-"""Reads the files that an agent is shown, and what it proposed before."""
+"""Reads the context of an agent without a checkout: files, an earlier proposal, or a held one."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.schemas.errors import AgentError
+from msgspec.structs import replace
+
+from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.tasks import EditWork, PlanWork, ReviewWork, Task, TestWork
-from codeconvoy.workers.agents.contract import Context, EarlierWork, Intent
+from codeconvoy.schemas.tasks import AddTestsWork, Task, TestWork
+from codeconvoy.workers.agents.contract import Context, EarlierWork, Intent, WholeChange
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.projection.protocol import Change, Records, SeenFile
+from codeconvoy.workers.tasks.held_proposals import HeldChange
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,41 +22,45 @@ class ContextReader:
     files: FileReader
     records: Records
 
-    async def read(self, task: Task) -> Context:
-        """What the task's agent is shown.
+    async def read(self, task: Task, paths: Sequence[str], since: int | None = None) -> Context:
+        """Read files from the newest snapshot. With `since`, also read the task's file as of that change.
 
         Raises:
-            AgentError: it is no work for an agent, or the workspace is not open.
+            AgentError: the workspace is not open.
             BadInput, Unavailable: a file can't be read.
         """
-        match task.work:
-            case EditWork(also=also):
-                paths, since = (task.path, *also, *task.reads), None
-            case TestWork(test_path=test_path, since=since):
-                paths = (task.path, test_path, *task.reads)
-            case ReviewWork(since=since):
-                paths = (task.path, *task.reads)
-            case PlanWork():
-                paths, since = (), None
-            case other:
-                raise AgentError(f"no agent does {type(other).__name__}")
         seen = await self.files.snapshot(task.workspace, tuple(dict.fromkeys(paths)), task.after)
         return Context(
             task,
             seen.files.get(task.path, SeenFile(task.path)),
             base=None if since is None else await self._as_of(task.workspace, task.path, since),
             others=tuple(file for path, file in seen.files.items() if path != task.path),
-            former=await self._former(task, list(seen.files)),
+            former=await self._read_earlier_work(task, list(seen.files)),
             snapshot=seen.number,
         )
 
+    async def read_for_tester(self, task: Task, work: AddTestsWork, held: HeldChange) -> Context:
+        """Return the context in which an agent writes one test file for a held proposal.
+
+        The contract of agents has one form for writing tests, `TestWork`. Programs and plug-ins read its
+        `test_path`, so the task is shown in that form.
+        """
+        snapshot = held.reference.snapshot
+        base, main = _main_file(held.change, work.writes)
+        others = {file.path: file for file in held.change.after if file.path != main.path}
+        path = test_path_for(main.path, work.test_directory)
+        if path not in others:
+            others[path] = await self._as_of(task.workspace, path, snapshot)
+        shown = replace(task, path=main.path, work=TestWork(since=snapshot, test_path=path))
+        return Context(shown, main, base, tuple(others.values()), snapshot=snapshot, change=held.change)
+
     async def _as_of(self, workspace: str, path: str, change: int) -> SeenFile:
-        """A file as a change left it."""
+        """Read a file as it was after a change."""
         (found,) = await self.files.fill(workspace, [await self.files.version(workspace, path, change)])
         return found
 
-    async def _former(self, task: Task, paths: Sequence[str]) -> EarlierWork | None:
-        """What the task proposed before; None if that was nothing, or was erased."""
+    async def _read_earlier_work(self, task: Task, paths: Sequence[str]) -> EarlierWork | None:
+        """Read the task's earlier proposal. Return None if it had no edits, or was erased."""
         if task.former is None:
             return None
         record = await self.records.proposal(task.workspace, task.former.proposal)
@@ -70,7 +78,7 @@ class ContextReader:
         usage = proposed.usage
         return EarlierWork(
             shown=shown,
-            made=_made(proposed, shown),
+            made=_edited_files(proposed, shown),
             has_landed=task.former.has_landed,
             moved=moved_since(task, [change for change in changes if change.offset > landed_at]),
             summary=proposed.summary,
@@ -78,8 +86,30 @@ class ContextReader:
         )
 
 
-def _made(proposed: Proposed, shown: Mapping[str, SeenFile]) -> Mapping[str, SeenFile]:
-    """The files as a proposal has them. Without a content of its own it has changed the mode only."""
+def reviewer_context(task: Task, held: HeldChange) -> Context:
+    """Return the context in which an agent votes on a held proposal."""
+    base, main = _main_file(held.change)
+    return Context(task, main, base, held.change.after, snapshot=held.reference.snapshot, change=held.change)
+
+
+def _main_file(change: WholeChange, tests: Sequence[str] = ()) -> tuple[SeenFile, SeenFile]:
+    """Return one file before and after a change, for agents that know only single files.
+
+    Python code that still exists and matches no glob of `tests` suits them best.
+    """
+    return min(
+        zip(change.before, change.after, strict=True),
+        key=lambda pair: (
+            pair[1].entry is None,
+            matches(tests, pair[1].path),
+            not pair[1].path.endswith(".py"),
+        ),
+        default=(SeenFile(""), SeenFile("")),
+    )
+
+
+def _edited_files(proposed: Proposed, shown: Mapping[str, SeenFile]) -> Mapping[str, SeenFile]:
+    """Return the files that a proposal edits. An edit without content has changed only the mode."""
     return {
         edit.path: SeenFile(
             edit.path,
@@ -91,7 +121,7 @@ def _made(proposed: Proposed, shown: Mapping[str, SeenFile]) -> Mapping[str, See
 
 
 def moved_since(task: Task, changes: Sequence[Change]) -> Mapping[str, tuple[Intent, ...]]:
-    """What others have changed, and why, by path. A task's own edits are no news to it."""
+    """Return the intents of other tasks' changes, by path."""
     moved: dict[str, tuple[Intent, ...]] = {}
     for change in changes:
         if change.task_id != task.task_id:

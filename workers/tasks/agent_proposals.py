@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from posixpath import basename
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -10,8 +11,8 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.job.step import strategies_for
 from codeconvoy.schemas.proposals import Edit, Judged, Proposed
-from codeconvoy.schemas.results import Planned, Result, Reviewed, Worked
-from codeconvoy.schemas.tasks import EditWork, PlanWork, ReviewWork, Task, TestWork
+from codeconvoy.schemas.results import Result, Reviewed
+from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.checkouts.update import FileChange
@@ -23,20 +24,19 @@ from codeconvoy.workers.resolution.object_store import file_entry, object_store
 MAX_COMMENTS = 50
 MAX_COMMENT_CHARS = 2_000
 
+A = TypeVar("A", Edits, Vote, Plan)
+
 
 def proposal_of(
     task: Task,
     answer: Answer,
+    result: Result,
     agent_id: str,
     snapshot: int,
     edits: Sequence[Edit] = (),
     reads: Mapping[str, int] | None = None,
 ) -> Proposed:
-    """Return the proposal for an answer. `reads` maps each file to the snapshot in which it was read.
-
-    Raises:
-        AgentError: the answer does not fit the kind of work.
-    """
+    """Return the proposal for an answer. `reads` maps each file to the snapshot in which it was read."""
     read = [Judged(path=path, snapshot=number) for path, number in (reads or {}).items()]
     return Proposed(
         snapshot=snapshot,
@@ -45,7 +45,7 @@ def proposal_of(
         reads=tuple(file.path for file in read if file.snapshot == snapshot),
         earlier=tuple(file for file in read if file.snapshot != snapshot),
         terms=task.terms,
-        result=_result(task, answer),
+        result=result,
         agent_id=agent_id,
         role=task.role,
         summary=answer.summary if isinstance(answer, Edits) else "",
@@ -67,38 +67,39 @@ def edit_of(task: Task, change: FileChange, found_at: int) -> Edit:
     )
 
 
-def propose(context: Context, answer: Answer, agent_id: str, seconds: float) -> Proposed:
+def propose(context: Context, answer: Answer, result: Result, agent_id: str, seconds: float) -> Proposed:
     """Return the proposal of an agent that has no checkout, and has read only its context.
 
     Raises:
-        AgentError: the answer does not fit the kind of work, or edits a file outside the task.
+        AgentError: the answer edits a file outside the task, or adds an access token.
     """
-    edits = tuple(_edits(context, answer))
+    edits = tuple(edits_in(context, answer)) if isinstance(answer, Edits) else ()
     skipped = {"", *(edit.path for edit in edits)}
     reads = {one.path: context.snapshot for one in (context.file, *context.others) if one.path not in skipped}
     return replace(
-        proposal_of(context.task, answer, agent_id, context.snapshot, edits, reads), seconds=seconds
+        proposal_of(context.task, answer, result, agent_id, context.snapshot, edits, reads), seconds=seconds
     )
 
 
-def _result(task: Task, answer: Answer) -> Result:
-    match task.work, answer:
-        case PlanWork(), Plan(tasks=tasks):
-            return Planned(tasks=tasks)
-        case ReviewWork(lens=lens, held=held), Vote(approved=approved, comments=comments):
-            cut = tuple(comment[:MAX_COMMENT_CHARS] for comment in comments[:MAX_COMMENTS])
-            return Reviewed(approved=approved, lens=lens, comments=cut, held=held)
-        case EditWork(feedback=feedback), Edits(reply=reply, summary=summary):
-            return Worked(summary=reply, delivered=task.last_message, reply=summary if feedback else "")
-        case TestWork(), Edits():
-            return Worked(is_test=True)
-    raise AgentError(f"{type(answer).__name__} is no answer to {type(task.work).__name__}")
+def expect(kind: type[A], answer: Answer, task: Task) -> A:
+    """Return an agent's answer as the kind that its task asks for.
+
+    Raises:
+        AgentError: it is of another kind.
+    """
+    if not isinstance(answer, kind):
+        raise AgentError(f"{type(answer).__name__} is no answer to {type(task.work).__name__}")
+    return answer
 
 
-def _edits(context: Context, answer: Answer) -> Iterator[Edit]:
-    """The edits of an answer, but for those that change nothing or were made before."""
-    if not isinstance(answer, Edits) or not isinstance(context.task.work, EditWork | TestWork):
-        return
+def result_of_review(work: ReviewWork, vote: Vote) -> Reviewed:
+    """Return the result of a review, with its comments cut to the limits."""
+    comments = tuple(comment[:MAX_COMMENT_CHARS] for comment in vote.comments[:MAX_COMMENTS])
+    return Reviewed(approved=vote.approved, lens=work.lens, comments=comments, held=work.held)
+
+
+def edits_in(context: Context, answer: Edits) -> Iterator[Edit]:
+    """Yield the edits of an answer, except those that change nothing or have landed already."""
     shown = {file.path: file for file in (context.file, *context.others)}
     allowed = writable(context)
     for file in answer.files:
@@ -107,7 +108,7 @@ def _edits(context: Context, answer: Answer) -> Iterator[Edit]:
     scripts = _moved_scripts(shown, answer.files)
     for file in answer.files:
         before = shown[file.path]
-        if before.content == file.content or _was_made_before(context, file):
+        if before.content == file.content or _repeats_landed_edit(context, file):
             continue
         for token in find_tokens(file.content or b""):
             if not any(token in (one.content or b"") for one in shown.values()):
@@ -143,9 +144,8 @@ def _moved_scripts(shown: Mapping[str, SeenFile], files: Sequence[FileEdit]) -> 
     }
 
 
-def _was_made_before(context: Context, file: FileEdit) -> bool:
-    """Whether the edit is the one that the task has made before, on top of itself: a program that is asked
-    again, and adds its line again."""
+def _repeats_landed_edit(context: Context, file: FileEdit) -> bool:
+    """Return whether an edit repeats one of the task that has landed, such as adding the same line again."""
     former, path = context.former, file.path
     if former is None or not former.has_landed or path not in former.made:
         return False

@@ -12,8 +12,9 @@ from functools import partial
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import Refused, Unavailable
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult, Void
-from codeconvoy.schemas.tasks import GateWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.projection.protocol import Records
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -64,7 +65,7 @@ class CommandOutputs:
     async def _store(self, task: Task, content: bytes) -> None:
         if content:
             text = await asyncio.to_thread(self.redact, content.decode(errors="replace"))
-            output_id = _output_id(task.task_id, task.round, is_gate=isinstance(task.work, GateWork))
+            output_id = _output_id(task.task_id, task.round, is_gate=kind_of(task.work).is_shared)
             header = self.writer.further(task, output_id, Void(reason="the output of commands"))
             await self.writer.store_draft(StoredResult(proposal=header, is_draft=True, output=text))
 

@@ -22,6 +22,37 @@ from codeconvoy.workers.resolution.own_lines import Revision, has_same_lines
 
 
 @dataclass(frozen=True, slots=True)
+class HeldChange:
+    """A held proposal, read for its reviewers or its tester."""
+
+    reference: HeldProposal
+    proposed: Proposed
+    """The proposal, with its edits relative to `reference.snapshot`."""
+    change: WholeChange
+
+    def with_tests(self, tests: Sequence[Edit], usage: Usage | None) -> Proposed:
+        """Return one proposal of an author's edits and a tester's, which were made on top of them.
+
+        Raises:
+            AgentError: both together are too large.
+        """
+        edits = {edit.path: edit for edit in self.proposed.edits}
+        for test in tests:
+            own = edits.get(test.path, test)
+            content = own.content if _keeps_content(test) else test.content
+            edits[test.path] = replace(own, result=test.result, content=content)
+        combined = replace(
+            self.proposed,
+            edits=tuple(edits.values()),
+            extends=self.reference,
+            usage=total([one for one in (self.proposed.usage, usage) if one is not None]),
+        )
+        if excess := excess_of(combined):
+            raise AgentError(f"the change is too large with its tests: {excess}")
+        return combined
+
+
+@dataclass(frozen=True, slots=True)
 class HeldProposals:
     """The held proposals of all workspaces."""
 
@@ -50,10 +81,12 @@ class HeldProposals:
             edit = replace(edit, content=old.content)
         return replace(edit, base=base.entry, found_at=base.offset)
 
-    async def change_of(self, workspace: str, proposed: Proposed) -> WholeChange:
-        """Return a proposal as its tester and reviewers see it."""
+    async def open(self, workspace: str, held: HeldProposal) -> HeldChange:
+        """Read a proposal with the contents of its files and its diff."""
+        proposed = await self.read(workspace, held)
         before, after = await self._versions(workspace, proposed)
-        return await asyncio.to_thread(compare_files, before, after, proposed.weakened)
+        change = await asyncio.to_thread(compare_files, before, after, proposed.weakened)
+        return HeldChange(held, proposed, change)
 
     async def _versions(
         self, workspace: str, proposed: Proposed
@@ -135,27 +168,3 @@ def compare_files(
     return WholeChange(
         tuple(before), tuple(after), diff.decode(errors="replace").replace("\0", "\\0"), weakened
     )
-
-
-def with_tests(
-    proposed: Proposed, held: HeldProposal, tests: Sequence[Edit], usage: Usage | None
-) -> Proposed:
-    """Return one proposal of an author's edits and a tester's, which were made on top of them.
-
-    Raises:
-        AgentError: both together are too large.
-    """
-    edits = {edit.path: edit for edit in proposed.edits}
-    for test in tests:
-        own = edits.get(test.path, test)
-        content = own.content if _keeps_content(test) else test.content
-        edits[test.path] = replace(own, result=test.result, content=content)
-    combined = replace(
-        proposed,
-        edits=tuple(edits.values()),
-        extends=held,
-        usage=total([one for one in (proposed.usage, usage) if one is not None]),
-    )
-    if excess := excess_of(combined):
-        raise AgentError(f"the change is too large with its tests: {excess}")
-    return combined

@@ -55,11 +55,14 @@ class MergeTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> Proposed:
-        work = task.work
-        if isinstance(work, ReleaseWork):
-            return await HeldProposals(self._files, self._records).release(task, work)
-        if not isinstance(work, MergeWork):
-            raise AgentError(f"role {task.role} can't do {type(work).__name__}")
+        match work := task.work:
+            case ReleaseWork():
+                return await HeldProposals(self._files, self._records).release(task, work)
+            case MergeWork():
+                return await self._merge(task, work)
+        raise AgentError(f"role {task.role} can't do {type(work).__name__}")
+
+    async def _merge(self, task: Task, work: MergeWork) -> Proposed:
         record = await self._records.proposal(task.workspace, work.proposal)
         if record is None or not isinstance(record.payload, Proposed):
             raise AgentError("the proposal is not on the log any more")

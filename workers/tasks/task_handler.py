@@ -47,7 +47,7 @@ from codeconvoy.schemas.proposals import (
     Unmerged,
     Void,
 )
-from codeconvoy.schemas.tasks import AddTestsWork, MergeWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 from codeconvoy.workers.bus.protocol import Outgoing, Reader, Record
 from codeconvoy.workers.bus.tracing import OFF, Tracing
@@ -246,12 +246,11 @@ class TaskHandler(Handler):
 
     async def _stored(self, task: Task) -> ProposalRecord | None:
         """The result of an earlier delivery."""
-        if not kind_of(task.work).is_stored:
+        kind = kind_of(task.work)
+        if not kind.is_stored:
             return None
-        merge = task.work.merge if isinstance(task.work, MergeWork) else None
         for record in await self._records.results(task.workspace, task.task_id, task.round):
-            # A tester's proposal repeats the merge of the one that it extends.
-            if merge_of(record.payload) == merge or isinstance(task.work, AddTestsWork):
+            if merge_of(record.payload) == task.merge or kind.extends_held:
                 return record
         return None
 
@@ -339,8 +338,8 @@ async def is_awaited(workspaces: Workspaces, task: Task) -> bool:
     known = await workspaces.round(task.workspace, task.task_id)
     if known.number > task.round or (known.number == task.round and known.answer is not None):
         return False
-    if isinstance(task.work, MergeWork) and known.conflict is not None:
-        return known.conflict.merge.number <= task.work.merge.number
+    if task.merge is not None and known.conflict is not None:
+        return known.conflict.merge.number <= task.merge.number
     return kind_of(task.work).follows_close or not await workspaces.has_ended(task.workspace, task.job_id)
 
 
@@ -357,8 +356,7 @@ def failure(
     refusal: Refusal | None = None,
 ) -> ProposalPayload:
     """The answer to a task that can't be done."""
-    work = task.work
-    if kind_of(work).failure is Unmerged:
-        assert isinstance(work, MergeWork), "only a merge has a try that can fail"
-        return Unmerged(merge=work.merge, reason=reason)
+    if kind_of(task.work).failure is Unmerged:
+        assert task.merge is not None, "only a merge has a try that can fail"
+        return Unmerged(merge=task.merge, reason=reason)
     return Void(reason=reason, is_retryable=is_retryable, is_over_budget=is_over_budget, refusal=refusal)

@@ -9,7 +9,6 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.checkouts.update import FileChange
@@ -31,8 +30,6 @@ def judge_edits_of(tree: SnapshotTree, edits: Iterable[FileChange], setup: Check
 
 async def judge_answer(context: Context, proposed: Proposed, check: str) -> Proposed:
     """Add the findings to the proposal of a model or a program, from the files that it was shown."""
-    if not isinstance(context.task.work, EditWork):  # a tester rewrites only its own tests
-        return proposed
     shown = {file.path: file.content for file in (context.file, *context.others)}
     files = [EditedFile(edit.path, shown[edit.path], edit.content) for edit in proposed.edits]
     judgement = await asyncio.to_thread(judge_files, files, check, context.task.directory, shown.get)

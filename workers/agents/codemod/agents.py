@@ -10,8 +10,7 @@ from collections.abc import Mapping
 
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
-from codeconvoy.schemas.roles import Role
-from codeconvoy.schemas.tasks import EditWork, TestWork
+from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.codemod.characterise import characterise
 from codeconvoy.workers.agents.codemod.review import Regression, problems
 from codeconvoy.workers.agents.codemod.ruff_rules import RuffRules
@@ -63,12 +62,9 @@ class RuleAgent:
         Raises:
             AgentError: not this agent's kind of task, or ruff can't be run.
         """
-        match context.task.work:
-            case EditWork(feedback=()):
-                return await self._edit(context)
-            case EditWork():
-                return await self._edit_carefully(context)
-        raise AgentError(f"{self._name} edits files, and got {type(context.task.work).__name__}")
+        if context.kind is not RoleKind.EDIT:
+            raise AgentError(f"{self._name} edits files, and got {type(context.task.work).__name__}")
+        return await (self._edit_carefully(context) if context.task.feedback else self._edit(context))
 
     async def close(self) -> None:
         """Nothing is held between calls."""
@@ -143,13 +139,13 @@ class TesterAgent:
         Raises:
             AgentError: not a task for a tester.
         """
-        if not isinstance(context.task.work, TestWork):
+        if context.kind is not RoleKind.TEST:
             raise AgentError(f"a tester writes tests, and got {type(context.task.work).__name__}")
         subject = context.base if context.base and context.base.content is not None else context.file
         tree = _tree(subject.path, subject.content)
         if isinstance(tree, str):
             return Edits((), summary=tree)
-        test_path = context.task.work.test_path
+        test_path = context.task.subject
         content = characterise(subject.path, test_path, tree)
         if content is None:
             return Edits((), summary=f"{subject.path} is not a module to be imported: no tests")

@@ -23,7 +23,9 @@ _MAX_NAMED_CHARS = 1_200
 """A job cuts long reasons, and the command that prints the patch comes after the paths."""
 
 
-def judge_edits(task: Task, ended: Ended, checkout: Checkout, made: Collected) -> Objection | None:
+def judge_edits(
+    task: Task, work: EditWork, ended: Ended, checkout: Checkout, made: Collected
+) -> Objection | None:
     """Return why the edits in a checkout can't be proposed; None if they can. Reads files."""
     if aside := find_side_work(checkout, made.edits):
         return unapplied_work(aside)
@@ -35,28 +37,23 @@ def judge_edits(task: Task, ended: Ended, checkout: Checkout, made: Collected) -
             before = checkout.content_of(edit.path)
             if found := unreadable(edit.path, edit.content, () if before is None else (before,)):
                 flaws[edit.path] = found
-    return objection_to(task, ended, made, flaws)
+    return objection_to(task, work, ended, made, flaws)
 
 
 def objection_to(
-    task: Task, ended: Ended, made: Collected, flaws: Mapping[str, Sequence[str]]
+    task: Task, work: EditWork, ended: Ended, made: Collected, flaws: Mapping[str, Sequence[str]]
 ) -> Objection | None:
-    """What keeps the agent's edits from being proposed; None if nothing does.
-
-    Args:
-        task: what was to be done.
-        ended: how the agent's program has ended.
-        made: its edits.
-        flaws: what is wrong with the files that it has edited and was not before, by path.
-    """
+    """Return why an agent's edits can't be proposed; None if they can. `flaws` are new faults, by path."""
     progress, paths = ended.progress, [edit.path for edit in made.edits]
     if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
         return Objection(f"it was not allowed to use {named}", messages.denied_message(progress.denied))
     if protected := protected_edits(task, made):
         return protected
-    if outside := outside_of(task, paths):
-        return Objection(f"it edits {messages.listed(outside)}", messages.outside_message(outside, task))
+    if outside := outside_of(task, work, paths):
+        return Objection(
+            f"it edits {messages.listed(outside)}", messages.outside_message(outside, task, work)
+        )
     if excess := _excess(made):
         reason = f"its edits are too large: {excess}"
         return Objection(reason, messages.too_large_message(excess), is_final=True)
@@ -120,11 +117,8 @@ def failed_check(command: str, output: str) -> Objection:
     return Objection(f"the check fails with its edits: {last}", messages.check_message(command, output))
 
 
-def outside_of(task: Task, paths: Sequence[str]) -> list[str]:
+def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:
     """Those of the paths that the task may not write."""
-    work = task.work
-    if not isinstance(work, EditWork):
-        return list(paths)
     if work.tests is not None:
         paths = [path for path in paths if not matches(work.tests.writes, path)]
     if task.path:

@@ -33,9 +33,9 @@ NO_MORE_QUESTIONS = "You can't ask the user any more. Decide yourself, and finis
 CONTINUED = "You have worked on this task before, and your copy of the project holds your edits."
 
 
-def first_message(task: Task, instructions: str) -> str:
+def first_message(task: Task, work: EditWork, instructions: str) -> str:
     """The task, as the agent is given it."""
-    parts = [instructions, task.goal, *map(str, task.answers), _scope(task), protection_notice(task)]
+    parts = [instructions, task.goal, *map(str, task.answers), _scope(task, work), protection_notice(task)]
     parts.append(services_message(task))
     if task.directory:
         parts.append(
@@ -73,10 +73,7 @@ def services_message(task: Task) -> str:
     ).strip()
 
 
-def _scope(task: Task) -> str:
-    work = task.work
-    if not isinstance(work, EditWork):
-        return ""
+def _scope(task: Task, work: EditWork) -> str:
     if task.path:
         return f"Work on {listed((task.path, *work.also))}, and edit no other files."
     return f"Edit only files that match {listed(work.writes)}." if work.writes else ""
@@ -102,21 +99,16 @@ def user_messages(sent: Sequence[UserMessage]) -> str:
 
 def again_message(task: Task, conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
     """What is to be done in a further round. `changes` are as for `moved_message`."""
-    parts = ["Your work has not been accepted yet.", *last_feedback(task)]
+    parts = ["Your work has not been accepted yet.", *task.feedback[-1:]]
     parts.append("Your copy of the project now holds what others have changed since, with your edits on top.")
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
     return "\n\n".join((*parts, *_news(conflicts, changes)))
 
 
-def last_feedback(task: Task) -> Sequence[str]:
-    """Return why the task's work was last sent back; nothing if it never was."""
-    return task.work.feedback[-1:] if isinstance(task.work, EditWork) else ()
-
-
 def start_over_message(task: Task) -> str:
     """Return the feedback for an agent that gets no draft; empty if there is none."""
-    return "".join(f"An earlier try was not accepted: {why}" for why in last_feedback(task))
+    return "".join(f"An earlier try was not accepted: {why}" for why in task.feedback[-1:])
 
 
 def lost_message(files: Sequence[LeftOut]) -> str:
@@ -179,9 +171,9 @@ def denied_message(denied: Sequence[str]) -> str:
     return f"The settings do not allow you to use {listed(denied)}. Do the task in another way."
 
 
-def outside_message(paths: Sequence[str], task: Task) -> str:
+def outside_message(paths: Sequence[str], task: Task, work: EditWork) -> str:
     """Edits outside of the task's files."""
-    return f"The task does not allow to change {listed(paths)}. {_scope(task)} Take these edits back."
+    return f"The task does not allow to change {listed(paths)}. {_scope(task, work)} Take these edits back."
 
 
 def protected_message(named: str) -> str:

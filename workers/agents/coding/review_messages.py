@@ -25,10 +25,10 @@ MAX_INLINE_BYTES = 24_000
 """A longer diff or vote is only in its file: some programs take their message as one argument."""
 
 
-def review_message(task: Task, instructions: str, change: WholeChange, vote_path: str) -> str:
+def review_message(
+    task: Task, work: ReviewWork, instructions: str, change: WholeChange, vote_path: str
+) -> str:
     """Return the task of a reviewer or an arbiter."""
-    work = task.work
-    assert isinstance(work, ReviewWork)
     parts = [
         instructions,
         f"Review a change that another agent has made. Your role is {task.role}. Look above all for: "

@@ -19,8 +19,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.job_spec import TaskSpec
-from codeconvoy.schemas.roles import Role
-from codeconvoy.schemas.tasks import PlanWork, ReviewWork
+from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, Plan, Vote
 from codeconvoy.workers.agents.model.edit_format import EditFlaw, Mismatch, blocks_of, propose
 from codeconvoy.workers.agents.model.prompt_limit import prompt_limit
@@ -284,8 +283,8 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
     """
     if context.merge is not None:
         return read_regions(context.task.path, context.merge.partial, text)
-    match context.task.work:
-        case ReviewWork():
+    match context.kind:
+        case RoleKind.REVIEW:
             vote, flaws = _json(text, _VoteReply)
             if vote and vote.approved and _may_be_quoted(context, text):
                 reason = (
@@ -293,7 +292,7 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
                 )
                 return None, (Mismatch(EditFlaw.MALFORMED, "", reason),)
             return (vote.vote if vote else None), flaws
-        case PlanWork():
+        case RoleKind.PLAN:
             plan, flaws = _json(text, _PlanReply)
             return (Plan(tuple(map(_without_dots, plan.tasks))) if plan else None), flaws
     proposal = propose(text, writable(context))
@@ -305,9 +304,7 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
 def _may_be_quoted(context: Context, reply: str) -> bool:
     """Return whether the vote in a reply could be a quotation from the reviewed files or their author."""
     files = (context.file, context.base, *context.others, *(context.change.before if context.change else ()))
-    texts = [file.content or b"" for file in files if file]
-    if isinstance(work := context.task.work, ReviewWork):
-        texts.append(work.reply.encode())
+    texts = [*(file.content or b"" for file in files if file), context.task.author_reply.encode()]
     if not any(map(_VOTE_LIKE.search, texts)):
         return False
     parts = answer_of(reply, _bare_object).parts

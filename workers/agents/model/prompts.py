@@ -127,28 +127,27 @@ def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt
         AgentError: the task's own parts do not fit, or it is no work for an agent.
     """
     turn = earlier(context)
-    continued = _continued(context, turn, role, limit) if turn is not None else None
-    return continued or _alone(context, role, limit)
+    continued = _continuing_prompt(context, turn, role, limit) if turn is not None else None
+    return continued or _first_prompt(context, role, limit)
 
 
-def _continued(context: Context, turn: Earlier, role: Role, limit: int) -> Prompt | None:
+def _continuing_prompt(context: Context, turn: Earlier, role: Role, limit: int) -> Prompt | None:
     """The prompt that goes on from an earlier answer; None where all of it together does not fit."""
-    work, former = context.task.work, context.former
     parts = [_ROUND.format(context.task.round)] if context.task.round > 1 else []
-    if former is not None and isinstance(work, EditWork | TestWork):
-        parts += again_parts(context, former, work.feedback)
+    if context.former is not None:
+        parts += again_parts(context, context.former, context.task.feedback)
     if (mark := delimiter_id(context)) and not delimiter_id(turn.context):
         parts.append(id_note(mark))
     message = "\n\n".join(parts)
     try:
-        first = _alone(turn.context, role, limit - len(turn.answer) - len(message))
+        first = _first_prompt(turn.context, role, limit - len(turn.answer) - len(message))
     except AgentError:
         return None
     before = (Message("user", first.message), Message("assistant", turn.answer))
     return replace(first, message=message, before=before)
 
 
-def _alone(context: Context, role: Role, limit: int) -> Prompt:
+def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
     """The prompt that begins a conversation."""
     mark = delimiter_id(context)
     match context.task.work:

@@ -9,9 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 
-import msgspec
-
-from codeconvoy.schemas.tasks import EditWork, TestWork
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.workers.agents.contract import Context, EarlierWork, FileEdit
 from codeconvoy.workers.agents.model.delimiters import id_for
 from codeconvoy.workers.agents.model.edit_format import propose
@@ -36,15 +34,12 @@ class Earlier:
 
 def earlier(context: Context) -> Earlier | None:
     """The turn that a task continues from; None if there is none, or blocks can't express it."""
-    work, former = context.task.work, context.former
-    if former is None or not isinstance(work, EditWork | TestWork):
+    former = context.former
+    if former is None or not kind_of(context.task.work).is_authored:
         return None
-    first = msgspec.structs.replace(
-        context.task, round=1, former=None, work=msgspec.structs.replace(work, feedback=())
-    )
     then = replace(
         context,
-        task=first,
+        task=context.task.in_first_round(),
         file=former.shown.get(context.file.path, context.file),
         others=tuple(former.shown.get(file.path, file) for file in context.others),
         former=None,

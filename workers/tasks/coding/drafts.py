@@ -13,7 +13,7 @@ import pygit2
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import LeftOut, Proposed, StoredResult
-from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.coding.messages import rebased_message
 from codeconvoy.workers.agents.coding.review_messages import tests_added_message
@@ -34,7 +34,7 @@ CANCELLED_SECONDS = 10.0
 logger = logging.getLogger(__name__)
 
 
-async def load_draft(tools: Tools, task: Task) -> StoredResult | None:
+async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) -> StoredResult | None:
     """Return the draft that the agent continues: of an earlier round or job, or of a stopped worker."""
     if tools.program.starts_over:
         return None
@@ -42,7 +42,6 @@ async def load_draft(tools: Tools, task: Task) -> StoredResult | None:
         # A cancelled job ends before its agents have stopped and their drafts are stored.
         await tools.activities.wait_until_ended(earlier)
     draft = await latest_draft(tools.records, task)
-    tests = task.work.tests if isinstance(task.work, EditWork) else None
     if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
         return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:

@@ -59,18 +59,18 @@ READ_SECONDS = (0.5, 10.0)
 logger = logging.getLogger(__name__)
 
 
-async def edit(runs: AgentRuns) -> Proposed:
+async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
     """Do one round of a task. A program that can't resolve conflicts, such as a formatter, starts over."""
     tools, task = runs.tools, runs.task
     ends = asyncio.get_running_loop().time() + task.deadline_seconds
-    draft = await load_draft(tools, task)
+    draft = await load_draft(tools, task, work.tests)
     async with runs.open(draft) as run:
         view = await tools.workspaces.view(task.workspace)
         commands = runs.commands.with_setup(check=view.base.check if view else "")
         check = AgentCheck(commands, task.deadline_seconds / CHECK_SHARE)
-        hooks = runs.hooks(lambda path: not outside_of(task, [path]))
+        hooks = runs.hooks(lambda path: not outside_of(task, work, [path]))
         began = None if draft else await read_earlier_start(tools.records, task)
-        first = EditRound(tools, run, check, began, hooks=hooks)
+        first = EditRound(tools, run, work, check, began, hooks=hooks)
         try:
             return await first.complete_and_store(draft, ends)
         except AgentError as error:
@@ -78,7 +78,7 @@ async def edit(runs: AgentRuns) -> Proposed:
                 raise
             logger.info("task %s starts over without its draft: %s", task.task_id, error.reason)
     async with runs.open() as run:
-        again = EditRound(tools, run, check, first.others.began, stores_failure=False, hooks=hooks)
+        again = EditRound(tools, run, work, check, first.others.began, stores_failure=False, hooks=hooks)
         return await again.complete_and_store(None, ends)
 
 
@@ -97,6 +97,7 @@ class EditRound:
         self,
         tools: Tools,
         run: AgentRun,
+        work: EditWork,
         check: AgentCheck,
         began: int | None = None,
         stores_failure: bool = True,
@@ -105,15 +106,12 @@ class EditRound:
         """Set up a round.
 
         Args:
-            tools: the services of the role.
-            run: the agent.
-            check: judges its edits.
             began: if the agent starts over, the snapshot that its discarded work began with.
             stores_failure: the edits replace the stored draft even if the round fails.
-            hooks: format and judge its edits before the check does.
+            hooks: format and judge the edits before the check does.
         """
         self.tools, self.run, self.task, self.checkout = tools, run, run.task, run.checkout
-        self._check, self._hooks, self._stores_failure = check, hooks, stores_failure
+        self._work, self._check, self._hooks, self._stores_failure = work, check, hooks, stores_failure
         self._proposed: Proposed | None = None
         self.others = OthersWork(tools.checkouts, run.task, run.checkout)
         if began is not None:
@@ -129,7 +127,7 @@ class EditRound:
         follow_ups = (one.text for one in reversed(self.task.messages) if one.is_follow_up)
         self._goal = next(follow_ups, self.task.goal)
         """The commit message if the agent commits nothing."""
-        self._may_ask = isinstance(self.task.work, EditWork) and self.task.work.questions < MAX_QUESTIONS
+        self._may_ask = work.questions < MAX_QUESTIONS
 
     async def complete_and_store(self, draft: StoredResult | None, ends: float) -> Proposed:
         """Complete the round and store its draft. `ends` is the task's deadline on the loop's clock."""
@@ -142,7 +140,7 @@ class EditRound:
         Raises:
             AgentError: the agent could not do the task.
         """
-        description = messages.first_message(self.task, self.tools.instructions)
+        description = messages.first_message(self.task, self._work, self.tools.instructions)
         if self._may_ask:
             description += f"\n{messages.QUESTIONS}"
         if draft is None:
@@ -156,8 +154,7 @@ class EditRound:
         )
         if isinstance(made, Asked):  # the edits are unfinished, so they are stored only as a draft
             nothing = Edits((), "", self.run.usage)
-            empty = proposal_of(self.task, nothing, self.tools.agent_id, self.checkout.snapshot, (), {})
-            return msgspec.structs.replace(empty, result=made)
+            return proposal_of(self.task, nothing, made, self.tools.agent_id, self.checkout.snapshot)
         # If this failed, the agent's finished work would be done and paid for again.
         self._proposed = await retry_while_unavailable(
             partial(self._propose, made), READ_SECONDS, f"proposing the work of task {self.task.task_id}"
@@ -200,7 +197,7 @@ class EditRound:
             return undoes_others(reconciled.questions)
         if reconciled.restored and not made.edits:  # all of its work was to undo that of others
             return undoes_others(reconciled.restored)
-        return await asyncio.to_thread(judge_edits, self.task, ended, self.checkout, made)
+        return await asyncio.to_thread(judge_edits, self.task, self._work, ended, self.checkout, made)
 
     async def _follow_workspace(self, made: Collected) -> str:
         """Update the running agent's checkout. Return a message if files that it knows have changed."""
@@ -261,7 +258,7 @@ class EditRound:
         is_own = stored.proposal.task_id == self.task.task_id
         # A stored conversation of the same round holds the feedback already.
         knows_feedback = is_own and stored.proposal.round == self.task.round and session is not None
-        if messages.last_feedback(self.task) and not knows_feedback:
+        if self._work.feedback and not knows_feedback:
             message = messages.again_message(self.task, self.run.conflicts, changed)
             if self.task.terms.is_gated and isinstance(draft, Proposed):
                 message = f"{message}\n\n{await self._landed_since(draft.snapshot)}".strip()
@@ -305,13 +302,15 @@ class EditRound:
         own = await asyncio.to_thread(own_commit_messages, self.checkout.path)
         message = commit_message(self._goal, own, self._earlier_message)
         reply = self.run.answer or ("" if made.edits else self.run.summary)
+        to_reviewers = (self.run.summary or self.run.answer) if self._work.feedback else ""
+        result = Worked(summary=reply, delivered=self.run.inbox.delivered, reply=to_reviewers)
         answer = Edits((), title_of(message), self.run.usage, message, reply)
         edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in made.edits]
-        proposed = proposal_of(self.task, answer, self.tools.agent_id, made.snapshot, edits, made.reads)
-        said = (self.run.summary or self.run.answer) if messages.last_feedback(self.task) else ""
-        result = msgspec.structs.replace(proposed.result, delivered=self.run.inbox.delivered, reply=said)
+        proposed = proposal_of(
+            self.task, answer, result, self.tools.agent_id, made.snapshot, edits, made.reads
+        )
         proposed = await self._weakening.add_to(proposed, made.edits, self._check.commands.setup)
-        return self.others.record(msgspec.structs.replace(proposed, result=result), reconciled)
+        return self.others.record(proposed, reconciled)
 
     async def _offset_of_base(self, change: FileChange) -> int:
         versions = await self.tools.workspaces.versions(self.task.workspace, change.path)

@@ -12,7 +12,6 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddTestsWork, ReviewWork
-from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.coding import review_messages
 from codeconvoy.workers.agents.coding.answer_file import AnswerFile
 from codeconvoy.workers.agents.coding.judgement import protected_edits
@@ -24,9 +23,9 @@ from codeconvoy.workers.agents.prompt_parts import discussion_parts
 from codeconvoy.workers.checkouts.checkout import Collected
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of
+from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of, result_of_review
 from codeconvoy.workers.tasks.coding.runs import AgentRuns
-from codeconvoy.workers.tasks.held_proposals import change_of_file, with_tests
+from codeconvoy.workers.tasks.held_proposals import HeldChange, change_of_file
 from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
 
 
@@ -46,24 +45,21 @@ def _parse_vote(content: bytes) -> Vote:
 VOTE = AnswerFile("vote", _parse_vote)
 
 
-async def review(runs: AgentRuns) -> Proposed:
+async def review(work: ReviewWork, held: HeldChange | None, runs: AgentRuns) -> Proposed:
     """Return the agent's vote on a held proposal, or on the changes of one file."""
-    tools, work = runs.tools, runs.task.work
-    assert isinstance(work, ReviewWork)
-    task = replace(runs.task, work=replace(work, lens=tools.lens))
-    opening = _open_file(runs, work.since) if work.held is None else _open_held(runs, work.held)
+    tools, task = runs.tools, runs.task
+    opening = _open_file(runs, work.since) if held is None else _open_held(runs, held)
     async with opening as (run, change):
         if work.earlier_votes:
-            _give(run, review_messages.DISCUSSION_FILE, discussion_parts(work)[1])
+            _write_to_home(run, review_messages.DISCUSSION_FILE, discussion_parts(work)[1])
         if work.ballots:
-            _give(run, review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
-        description = review_messages.review_message(task, tools.instructions, change, VOTE.path)
+            _write_to_home(run, review_messages.VOTES_FILE, "\n\n".join(map(str, work.ballots)))
+        description = review_messages.review_message(task, work, tools.instructions, change, VOTE.path)
         vote = await VOTE.ask(run, description, partial(_judge_vote, run, await run.checkout.collect()))
         snapshot = run.checkout.snapshot
         reads = {task.path: snapshot} if task.path else {}
-        return proposal_of(
-            task, Vote(vote.approved, vote.comments, run.usage), tools.agent_id, snapshot, (), reads
-        )
+        answer = Vote(vote.approved, vote.comments, run.usage)
+        return proposal_of(task, answer, result_of_review(work, vote), tools.agent_id, snapshot, (), reads)
 
 
 async def _judge_vote(run: AgentRun, given: Collected, vote: Vote) -> Objection | None:
@@ -73,13 +69,11 @@ async def _judge_vote(run: AgentRun, given: Collected, vote: Vote) -> Objection 
     return None
 
 
-async def add_tests(runs: AgentRuns) -> Proposed:
+async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Proposed:
     """Return a held proposal together with the tests that the agent has written for it."""
-    tools, task, work = runs.tools, runs.task, runs.task.work
-    assert isinstance(work, AddTestsWork)
+    tools, task = runs.tools, runs.task
     view = await tools.workspaces.view(task.workspace)
-    proposed = await tools.held.read(task.workspace, work.held)
-    async with _open_held(runs, work.held) as (run, change):
+    async with _open_held(runs, held) as (run, change):
         check = view.base.check if view else ""
         description = review_messages.tester_message(task, tools.instructions, change, work.writes, check)
         hooks = runs.hooks(partial(matches, work.writes))
@@ -87,7 +81,7 @@ async def add_tests(runs: AgentRuns) -> Proposed:
         tests: Sequence[FileChange] = await run.complete(description, judge)
         version = partial(tools.held.files.version, task.workspace, change=work.held.snapshot)
         edits = [edit_of(task, test, (await version(test.path)).offset) for test in tests]
-        return with_tests(proposed, work.held, edits, run.usage)
+        return held.with_tests(edits, run.usage)
 
 
 async def _judge_tests(
@@ -118,15 +112,13 @@ def _differences(given: Collected, made: Collected) -> list[str]:
 
 
 @asynccontextmanager
-async def _open_held(runs: AgentRuns, held: HeldProposal) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
+async def _open_held(runs: AgentRuns, held: HeldChange) -> AsyncIterator[tuple[AgentRun, WholeChange]]:
     """Set up the agent with a held proposal as the uncommitted edits of its checkout."""
-    tools, task = runs.tools, runs.task
-    proposed = await tools.held.read(task.workspace, held)
-    change = await tools.held.change_of(task.workspace, proposed)
-    draft = StoredResult(proposal=tools.writer.record(task, replace(proposed, snapshot=held.snapshot)))
-    async with runs.open(draft, held.snapshot) as run:
-        _give(run, review_messages.DIFF_FILE, change.diff)
-        yield run, change
+    snapshot = held.reference.snapshot
+    record = runs.tools.writer.record(runs.task, replace(held.proposed, snapshot=snapshot))
+    async with runs.open(StoredResult(proposal=record), snapshot) as run:
+        _write_to_home(run, review_messages.DIFF_FILE, held.change.diff)
+        yield run, held.change
 
 
 @asynccontextmanager
@@ -134,10 +126,10 @@ async def _open_file(runs: AgentRuns, since: int) -> AsyncIterator[tuple[AgentRu
     """Set up the agent on the newest snapshot, with the changes of the task's file after `since`."""
     async with runs.open() as run:
         change = await change_of_file(runs.tools.held.files, runs.task, since, run.checkout.snapshot)
-        _give(run, review_messages.DIFF_FILE, change.diff)
+        _write_to_home(run, review_messages.DIFF_FILE, change.diff)
         yield run, change
 
 
-def _give(run: AgentRun, name: str, text: str) -> None:
+def _write_to_home(run: AgentRun, name: str, text: str) -> None:
     with Directory(run.sandbox.home) as home:
         home.write(name, text.encode())

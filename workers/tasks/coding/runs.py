@@ -9,8 +9,9 @@ from functools import partial
 from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult
-from codeconvoy.schemas.tasks import EditWork, Task
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import RedisActivities
@@ -64,8 +65,6 @@ class Tools:
     agent_id: str
     redact: Redact = PATTERN_REDACTOR
     user: UserSetup = field(default_factory=UserSetup)
-    lens: str = "correctness"
-    """What the role looks for as a reviewer."""
     jobs: Jobs | None = None
     """The source of messages for running agents."""
     transcripts: RedisPrompts | None = None
@@ -161,7 +160,7 @@ class AgentRuns:
 
     def _inbox(self) -> Inbox:
         jobs, task = self.tools.jobs, self.task
-        if jobs is None or not isinstance(task.work, EditWork):
+        if jobs is None or not kind_of(task.work).takes_messages:
             return Inbox()
         return Inbox(task.messages, partial(jobs.messages, task.job_id, task.task_id))
 

@@ -4,13 +4,12 @@ It opens workspaces, takes in the commits of people, undoes jobs and publishes. 
 again finds what it has done before, and does the rest.
 """
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, CheckedOut
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
 from codeconvoy.workers.projection.protocol import Jobs
@@ -33,16 +32,36 @@ class GitTasks(Executor):
 
     @override
     async def execute(self, task: Task) -> ProposalPayload | None:
+        match work := task.work:
+            case ImportWork():
+                return await self._with_remedy(
+                    task, import_files(self._access, task, work, self._environment)
+                )
+            case RevertWork():
+                return await self._with_remedy(task, revert(self._access, task, work))
+            case PublishWork():
+                return await self._publish(task, work)
+        raise AgentError(f"role git can't do {type(work).__name__}")
+
+    async def _publish(self, task: Task, work: PublishWork) -> ProposalPayload | None:
         # A restarted orchestrator repeats its last tasks. The user may have deleted the branch since.
-        if isinstance(task.work, PublishWork) and (job := await self._job_of(task)) and job.ended:
+        if (job := await self._job_of(task)) and job.ended:
             return None
+        if work.pull_request is not None and not work.is_interim and self._jobs:
+            publishing = publish_pull_request(self._access, self._jobs, task, work, self._environment)
+        else:
+            publishing = publish_changes(self._access, task, work)
+        advice = f". The work is kept in workspace {task.workspace!a}: run `convoy publish` then"
+        return await self._with_remedy(task, publishing, advice)
+
+    async def _with_remedy(
+        self, task: Task, running: Awaitable[ProposalPayload], advice: str = ""
+    ) -> ProposalPayload:
+        """Turn failures that waiting can't resolve into `BadInput`. `advice` is for denied access."""
         try:
-            return await self._execute(task)
-        except AccessDenied as denied:  # waiting would not help
-            remedy = denied.remedy
-            if isinstance(task.work, PublishWork):
-                remedy += f". The work is kept in workspace {task.workspace!a}: run `convoy publish` then"
-            raise BadInput("repository", denied.reason, remedy) from denied
+            return await running
+        except AccessDenied as denied:
+            raise BadInput("repository", denied.reason, denied.remedy + advice) from denied
         except CheckedOut as used:
             if await self._may_wait(task):
                 raise
@@ -59,18 +78,6 @@ class GitTasks(Executor):
             return False
         job = await self._job_of(task)
         return job is None or not job.is_cancel_requested
-
-    async def _execute(self, task: Task) -> ProposalPayload:
-        match task.work:
-            case ImportWork():
-                return await import_files(self._access, task, task.work, self._environment)
-            case RevertWork():
-                return await revert(self._access, task, task.work)
-            case PublishWork(is_interim=False, pull_request=PullRequestSpec() as wanted) if self._jobs:
-                return await publish_pull_request(self._access, self._jobs, task, wanted, self._environment)
-            case PublishWork():
-                return await publish_changes(self._access, task)
-        raise AgentError(f"role git can't do {type(task.work).__name__}")
 
     @override
     async def close(self) -> None:

@@ -32,7 +32,7 @@ _TRIES = 5
 logger = logging.getLogger(__name__)
 
 
-async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
+async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork) -> Proposed:
     """Bring the workspace's branch up to its last change or, with a gate, to the last green one.
 
     Raises:
@@ -42,7 +42,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
     await access.workspaces.snapshot(task.workspace, (), task.after)  # waits until it is there
     await access.workspaces.catch_up(task.workspace)
     view = await access.view(task.workspace)
-    work, source = _work_of(task), await _open(access, view)
+    source = await _open(access, view)
     for _ in range(_TRIES):
         view, tip = await read_branch(access, view.name, source)
         if conflict := await take_in_branch(access, task, view, source, tip):
@@ -53,7 +53,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task) -> Proposed:
         view = await access.view(view.name)
         ref, left_out = await _take_in_ref(access, view, source) if _takes_in_ref(view, work) else (None, "")
         view = await access.view(view.name)
-        published = await _publish(access, task, view, source, tip, ref)
+        published = await _publish(access, task, work, view, source, tip, ref)
         if published is not None:
             if published.withheld and view.gate.red is not None and not work.is_interim:
                 red_branch = await _publish_red(access, view, work, source, published)
@@ -101,10 +101,16 @@ def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
 
 
 async def _publish(
-    access: WorkspaceAccess, task: Task, view: WorkspaceView, source: Source, tip: str | None, ref: str | None
+    access: WorkspaceAccess,
+    task: Task,
+    work: PublishWork,
+    view: WorkspaceView,
+    source: Source,
+    tip: str | None,
+    ref: str | None,
 ) -> Published | None:
     """Write the changes that the branch may hold and doesn't yet. None if it has moved meanwhile."""
-    work, repo, gate = _work_of(task), source.repo, view.gate
+    repo, gate = source.repo, view.gate
     lineage = await access.unpublished(view, source)
     if tip and view.published and lineage.since and not contains(repo, tip, view.published.commit):
         return None  # another worker has published since the tip was read
@@ -138,11 +144,6 @@ async def _publish(
         is_unchecked=view.base.gate is not None and gate.green is None,
         pull_request=view.published.pull_request if view.published else None,
     )
-
-
-def _work_of(task: Task) -> PublishWork:
-    assert isinstance(task.work, PublishWork), "only such tasks publish"
-    return task.work
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Published, PullRequestLink
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.tasks import PublishWork, Task
 from codeconvoy.workers.forge.description import WorkspaceReport
 from codeconvoy.workers.forge.markdown import has_sections, new_body, updated_body
 from codeconvoy.workers.forge.protocol import Forge, PullRequest, PullRequestState
@@ -33,9 +33,11 @@ _NO_FORGE = "the host is no known forge, so the branch was only pushed"
 
 
 async def publish_pull_request(
-    access: WorkspaceAccess, jobs: Jobs, task: Task, wanted: PullRequestSpec, environment: Mapping[str, str]
+    access: WorkspaceAccess, jobs: Jobs, task: Task, work: PublishWork, environment: Mapping[str, str]
 ) -> Proposed:
     """Do what `publish_changes` does, and update the pull request. Its link names what has failed there."""
+    wanted = work.pull_request
+    assert wanted is not None, "the job has a pull request"
     await access.workspaces.catch_up(task.workspace)
     view = await access.view(task.workspace)
     async with AsyncExitStack() as stack:
@@ -48,7 +50,7 @@ async def publish_pull_request(
             await remote.pull(view)
         except (BadInput, Unavailable) as error:
             failure = error
-        proposed = await publish_changes(access, task)
+        proposed = await publish_changes(access, task, work)
         published = proposed.result
         assert isinstance(published, Published), "publishing has no other result"
         update = _Update(jobs, task, await access.view(task.workspace), published)

@@ -156,7 +156,9 @@ def test_a_task_gets_the_answers_of_its_needs_and_of_no_other_task():
     land(world, "edit")
     sent = world.queue[-1]
     assert [(one.task, one.text) for one in sent.answers] == [("cause", "Each row is written alone")]
-    assert "'cause', whose agent has answered:\nEach row is written alone" in first_message(sent, "")
+    assert "'cause', whose agent has answered:\nEach row is written alone" in first_message(
+        sent, sent.work, ""
+    )
 
 
 def test_only_the_longest_answers_are_cut_to_fit_and_they_show_it():

@@ -25,7 +25,9 @@ from codeconvoy.workers.projection.protocol import SeenFile, Snapshot
 from codeconvoy.workers.projection.workspace_fields import file_field
 from codeconvoy.workers.tasks.agent_context import ContextReader
 from codeconvoy.workers.tasks.agent_proposals import propose
-from codeconvoy.workers.tasks.agent_tasks import MAX_RESTARTS, AgentTasks
+from codeconvoy.workers.tasks.agent_tasks import AgentTasks
+from codeconvoy.workers.tasks.context_agent import MAX_RESTARTS, ContextAgent
+from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from tests.support import contexts
 from tests.support.fakes.workspaces import NAME
 from tests.support.git_repos import repository
@@ -67,7 +69,8 @@ class AgentWorld(TaskWorld):
         role = Role(name="r", kind=kind, description="", provider="command", lens="speed")
         contexts = ContextReader(self.files, self.log)
         calls = MovedCalls(CollectorRegistry())
-        self.agent = AgentTasks(role, self.program, contexts, calls, "r/1", self.waiters)
+        agent = ContextAgent(self.program, contexts, calls, "r/1", self.waiters)
+        self.agent = AgentTasks(agent, HeldProposals(self.files, self.log), role.lens)
 
     def do(self, task: Task) -> Proposed:
         """The proposal of a task, once it is on the log."""
@@ -256,7 +259,9 @@ def test_a_moved_script_stays_executable(path, content, mode):
         EditWork(also=("run", path, "b.py")), others=(script, SeenFile(path), SeenFile("b.py"))
     )
     files = {"run": None, path: content, "a.py": None, "b.py": shown.file.content}
-    proposed = propose(shown, Edits(tuple(FileEdit(*file) for file in files.items()), "move"), "r/1", 0)
+    proposed = propose(
+        shown, Edits(tuple(FileEdit(*file) for file in files.items()), "move"), Worked(), "r/1", 0
+    )
     assert {one.path: one.result.mode for one in proposed.edits if one.result} == {
         path: mode,
         "b.py": Mode.FILE,

@@ -71,7 +71,10 @@ def done(home: Path, results: Results, proposed: Proposed, conversation: int = 1
         session_id="s1",
     )
     work = Done(
-        SimpleNamespace(program=program, writer=writer, redact=PATTERN_REDACTOR, checkouts=None), agent, none
+        SimpleNamespace(program=program, writer=writer, redact=PATTERN_REDACTOR, checkouts=None),
+        agent,
+        agent.task.work,
+        none,
     )
     work._proposed = proposed
     return work

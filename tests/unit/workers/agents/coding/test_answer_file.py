@@ -34,7 +34,14 @@ def ask(script):
     async def run():
         async with await open_sandbox(Limits()) as sandbox:
             (sandbox.home / "convoy-count.json").write_text("666")
-            agent = Unwatched(program_of(role), contexts.edit().task, sandbox, checkout, calls, None)
+            agent = Unwatched(
+                program=program_of(role),
+                task=contexts.edit().task,
+                sandbox=sandbox,
+                checkout=checkout,
+                calls=calls,
+                activities=None,
+            )
             return await COUNT.ask(agent, "Count")
 
     return asyncio.run(run())

@@ -3,10 +3,12 @@
 import asyncio
 import fcntl
 import os
+import re
 import shlex
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import NamedTuple
 
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable, Unlimited
 from codeconvoy.schemas.excerpts import last_lines
@@ -19,7 +21,6 @@ from codeconvoy.workers.sandbox.junit_files import JunitFiles
 from codeconvoy.workers.sandbox.launcher.plan import LIBRARY
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import STRICT, SandboxPolicy
-from codeconvoy.workers.sandbox.report import TestReport, read_report
 from codeconvoy.workers.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.sandbox.services import SandboxServices
 from codeconvoy.workers.sandbox.session import Session
@@ -28,6 +29,7 @@ MAX_REPORT_BYTES = 1024**2
 """Limit on the total size of the test reports: about 50,000 runs."""
 MAX_EXCERPT_BYTES = 256 * 1024
 _REPORT = "report"
+_ENDED = re.compile(r"ended ([0-9]{1,9}) ([0-9]{1,9})")
 _SIGNALLED = 128
 
 
@@ -159,6 +161,23 @@ async def _finish(
         sandbox="bubblewrap" if place.is_walled else "unsandboxed",
         unset_limits=session.unset_limits,
     )
+
+
+class TestReport(NamedTuple):
+    """Counts of all runs of tests of one command."""
+
+    passed: int = 0
+    failed: int = 0
+    unfinished: bool = False
+    """True if a run began that did not end."""
+
+
+def read_report(text: str) -> TestReport:
+    """Add up the lines `began` and `ended PASSED FAILED`. Others don't count."""
+    lines = text.split("\n")
+    ended = [found for line in lines if (found := _ENDED.fullmatch(line))]
+    passed, failed = (sum(int(found[group]) for found in ended) for group in (1, 2))
+    return TestReport(passed, failed, unfinished=lines.count("began") > len(ended))
 
 
 class _Report:

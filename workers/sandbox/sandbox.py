@@ -25,7 +25,6 @@ from typing import Any, TypeVar, TypeVarTuple
 
 from codeconvoy.schemas.errors import Unavailable, Unlimited
 from codeconvoy.workers.sandbox import cgroups, seccomp
-from codeconvoy.workers.sandbox.apparmor import apparmor_remedy
 from codeconvoy.workers.sandbox.bubblewrap import (
     ACCOUNTS,
     EMPTY,
@@ -49,6 +48,7 @@ _PROBE_SECONDS = 120.0
 _REMEDY = "See docs/design/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
 _OVERHEAD = 4
 """Processes of the sandbox itself, which the limit must not count."""
+APPARMOR_RESTRICTION = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
 _START_LAUNCHER = f"{IMPORT_LAUNCHER}main; main.main(sys.argv)"
 
 _T = TypeVar("_T")
@@ -69,8 +69,24 @@ def bubblewrap() -> str:
     if platform.machine() not in seccomp.MACHINES:
         raise Unavailable("Sandbox", f"there is no system call filter for {platform.machine()}", _REMEDY)
     if reason := asyncio.run(_probe(program)):
-        raise Unavailable("Sandbox", f"bubblewrap can't be used here: {reason}", apparmor_remedy() or _REMEDY)
+        raise Unavailable(
+            "Sandbox", f"bubblewrap can't be used here: {reason}", _apparmor_remedy() or _REMEDY
+        )
     return program
+
+
+def _apparmor_remedy() -> str:
+    """Return the remedy if AppArmor restricts user namespaces on this machine, else an empty text.
+
+    The usual one, a profile for bwrap, does not help: Python creates the namespaces before bwrap starts.
+    """
+    with contextlib.suppress(OSError):
+        if APPARMOR_RESTRICTION.read_text().strip() == "1":
+            return (
+                "AppArmor restricts user namespaces, and a profile for bwrap is not enough. "
+                f"Allow them for the whole machine: sudo sysctl kernel.{APPARMOR_RESTRICTION.name}=0"
+            )
+    return ""
 
 
 async def _probe(program: str) -> str:

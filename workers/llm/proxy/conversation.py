@@ -5,6 +5,8 @@ byte that is new. A budget that held a token for each byte of every request woul
 their money is spent.
 """
 
+import base64
+import re
 from collections import Counter, deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -15,13 +17,17 @@ import msgspec
 
 from codeconvoy.workers.llm.provider import Message
 from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG
-from codeconvoy.workers.llm.proxy.attachments import correction
 from codeconvoy.workers.llm.safeguards.worst_case import MESSAGE_TOKENS, OVERHEAD_TOKENS
 
 REMEMBERED = 16
 """Requests that are compared with: the main conversation, and those of agents that it has started."""
 COUNTS = "counted"
 """The name of the shared cells that hold a `CountedRequest`."""
+PICTURE_TOKENS = 16_000
+"""Servers scale larger pictures down. Anthropic's models count at most 4,784."""
+PAGE_TOKENS = 8_000
+"""The text of a dense page, and its picture."""
+_PAGE = re.compile(rb"/Type\s*/Page\b")
 _ITEMS = ("messages", "input", "contents")
 _SYSTEM = ("system", "instructions", "systemInstruction", "system_instruction")
 _FORMATS = ("text", "response_format", "output_config", GEMINI_CONFIG)
@@ -134,7 +140,7 @@ def _part(content: object, role: str | None) -> RequestPart:
     message = None
     if role is not None:
         message = Message(_role(content) or role, "\n".join(_said(content)))
-    most = len(plain) + MESSAGE_TOKENS + (correction(content) if message else 0)
+    most = len(plain) + MESSAGE_TOKENS + (_attachment_correction(content) if message else 0)
     return RequestPart(sha256(plain).digest(), plain, message, most)
 
 
@@ -190,3 +196,41 @@ def _said(content: object) -> Iterator[str]:
         case dict():
             for name in _TEXTS:
                 yield from _said(content.get(name))
+
+
+def _attachment_correction(content: object) -> int:
+    """Return what to add to the bytes of a message, so that its attachments count as their most tokens.
+
+    Servers count the pixels of pictures and the pages of PDF files, not their bytes.
+    """
+    match content:
+        case {"type": "image" | "input_image" | "image_url"}:
+            return PICTURE_TOKENS - _length(content)
+        case {"media_type": str(kind), "data": str(data)} | {"mimeType": str(kind), "data": str(data)}:
+            return _attachment_tokens(kind, data) - len(data)
+        case {"file_data": str(url)}:
+            kind, _, data = url.removeprefix("data:").partition(";base64,")
+            return _attachment_tokens(kind, data) - len(data)
+        case {"type": "tool_use"} | {"functionCall": _}:  # arguments are text, whatever they look like
+            return 0
+        case dict():
+            return sum(map(_attachment_correction, content.values()))
+        case list():
+            return sum(map(_attachment_correction, content))
+    return 0
+
+
+def _length(content: object) -> int:
+    if isinstance(content, dict):
+        return sum(map(_length, content.values()))
+    return len(content) if isinstance(content, str) else 0
+
+
+def _attachment_tokens(kind: str, data: str) -> int:
+    if kind.startswith("image/"):
+        return PICTURE_TOKENS
+    try:
+        pages = len(_PAGE.findall(base64.b64decode(data))) if kind == "application/pdf" else 0
+    except ValueError:
+        pages = 0
+    return pages * PAGE_TOKENS or len(data)  # some files compress their list of pages

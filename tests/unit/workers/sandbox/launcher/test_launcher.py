@@ -5,8 +5,8 @@ import struct
 import pytest
 
 from codeconvoy.workers.sandbox import seccomp
+from codeconvoy.workers.sandbox.command_run import read_report
 from codeconvoy.workers.sandbox.launcher.child import counts_processes_by_namespace
-from codeconvoy.workers.sandbox.report import read_report
 
 
 @pytest.mark.parametrize(

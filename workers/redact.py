@@ -24,7 +24,7 @@ HOLDS_TOKEN = (
 )
 """Why a file is sent back to its agent."""
 SHORTEST = 8
-"""Characters: what is shorter, or a plain word, would be struck out of ordinary text."""
+"""Minimum length of a known secret. A shorter one, or a plain word, would match ordinary text."""
 _ELLIPSIS = "…"
 _SURE = 16
 """Characters from which on a word of letters alone is taken for a secret that the process holds."""
@@ -74,7 +74,7 @@ _KEYWORDS = (
 
 @dataclass(frozen=True, slots=True)
 class Redactor:
-    """Strikes secrets out of text. Without any that are known it still finds those that look like one."""
+    """Removes secrets from text: the known ones, and anything that matches the pattern of one."""
 
     known: frozenset[str] = frozenset()
     """Secrets that this process holds."""
@@ -91,7 +91,7 @@ class Redactor:
         return f"Redactor({len(self.known)} known)"
 
     def __call__(self, text: str) -> str:
-        """The text, with a mark in the place of each secret."""
+        """Return the text, with a mark in the place of each secret."""
         for spelling in self._exact:
             text = text.replace(spelling, MARK)
         if _ELLIPSIS in text:
@@ -111,7 +111,7 @@ class Redactor:
         return any(spelling in text for spelling in self._exact)
 
     def _without_cut_secret(self, shortened: str) -> str:
-        """A text that was shortened, such as a title, without the start of a secret at its end."""
+        """Remove the start of a secret from the end of a shortened text, such as a title."""
         for spelling in self._exact:
             start = shortened.find(spelling[:SHORTEST], -len(spelling))
             if start >= 0 and spelling.startswith(shortened[start:]):
@@ -119,7 +119,7 @@ class Redactor:
         return shortened
 
     def without_given_away(self, answer: str, asked: str) -> str:
-        """An answer without those of our own secrets that were not in what was asked.
+        """Remove our own secrets from a reply, unless the request held them too.
 
         A secret that could be a word (`not-needed`, as the key of a server that takes any) stays: the
         answer is worked with, and a mark in its place would be a mistake in it.
@@ -167,13 +167,13 @@ def url_secrets(url: str) -> frozenset[str]:
 
 
 def _ordered(secrets: Iterable[str]) -> tuple[str, ...]:
-    """The spellings of secrets, the longest first: one may be a part of another."""
+    """Return the spellings of secrets, the longest first: one may be a part of another."""
     found = {spelling for secret in secrets for spelling in spellings(secret)}
     return tuple(sorted(found, key=lambda spelling: (-len(spelling), spelling)))
 
 
 def spellings(secret: str) -> frozenset[str]:
-    """A secret as it may be written; nothing where it is a plain word, or short."""
+    """Return the ways in which a secret may be written; none for a short one or a plain word."""
     if len(secret) < SHORTEST or (secret.isalpha() and len(secret) < _SURE):
         return frozenset()
     return frozenset(
@@ -205,7 +205,7 @@ def _spots(needles: Sequence[str], lowered: str) -> list[int]:
 
 
 def _struck(rule: _Rule, text: str, spots: Sequence[int]) -> str:
-    """The text without what a rule finds at these spots."""
+    """Remove a rule's matches at these positions."""
     parts, end = [], 0
     for spot in spots:
         found = rule.pattern.match(text, spot) if spot >= end else None
@@ -216,7 +216,7 @@ def _struck(rule: _Rule, text: str, spots: Sequence[int]) -> str:
 
 
 def is_random(value: str) -> bool:
-    """Whether a value looks made by chance: not a name, a path, a call or a placeholder."""
+    """Return whether a value looks random: not a name, a path, a call or a placeholder."""
     if len(value) < _RANDOM_CHARS or _PLACEHOLDER.match(value) or MARK in value:
         return False
     if not any(map(str.isalpha, value)) or all(map(_WORD.fullmatch, re.split(r"[^A-Za-z0-9]+", value))):

@@ -320,13 +320,13 @@ def answer_in(fact: JobFact) -> object | None:
 
 
 def names_in(fields: Mapping[str, bytes]) -> Sequence[str]:
-    """The workspaces of a partition of the projection."""
+    """Return the workspaces of a partition of the projection."""
     prefix = head_field("")
     return sorted(name.removeprefix(prefix) for name in fields if name.startswith(prefix))
 
 
 def changes_in(report: Report, fields: Mapping[str, bytes], workspace: str) -> Sequence[Change]:
-    """The changes of a workspace, in order. Their numbers have no gaps."""
+    """Return the changes of a workspace, in order. Their numbers have no gaps."""
     changes = []
     for number in range(1, head_in(fields[head_field(workspace)]).changes + 1):
         raw = fields.get(change_field(workspace, number))

@@ -72,7 +72,7 @@ def _is_on_branch(repository: str, published: Published, cache: Path) -> bool:
 
 
 def _is_kept(view: WorkspaceView, lineage: Lineage, published: Published, cache: Path) -> bool:
-    """Whether people have merged, squashed, amended or rebased the published work."""
+    """Return whether people have merged, squashed, amended or rebased the published work."""
     # A feature branch may itself have been merged and deleted, so HEAD counts, too.
     for ref in (f"refs/heads/{published.branch}", view.base.ref, "HEAD"):
         if (source := _open_ref(view.base.repository, ref, cache)) is not None:
@@ -93,7 +93,7 @@ def _open_ref(repository: str, ref: str, cache: Path) -> Source | None:
 
 
 def _commits(report: Report, source: Source, lineage: Lineage, tip: str) -> Sequence[int]:
-    """The changes that have a commit, as the branch has them."""
+    """Return the changes that have a commit, as the branch has them."""
     numbers: list[int] = []
     for commit in reversed(list(walk(source.repo, tip, [lineage.base]))):
         number = lineage.number_of(commit)
@@ -111,7 +111,7 @@ def _commits(report: Report, source: Source, lineage: Lineage, tip: str) -> Sequ
 async def _differing(
     workspaces: Workspaces, view: WorkspaceView, source: Source, changes: Sequence[Change], cache: Path
 ) -> Sequence[str]:
-    """The files that the published commit holds otherwise than the workspace did."""
+    """Return the files that the published commit holds otherwise than the workspace did."""
     assert view.published is not None, "checked by the caller"
     base = await asyncio.to_thread(files_of, source.repo, view.base.commit)
     there = await asyncio.to_thread(files_of, source.repo, view.published.commit)
@@ -140,7 +140,8 @@ def _is_stored(
     contents: Mapping[str, bytes],
     attributes: Attributes,
 ) -> bool:
-    """Whether a commit holds a file as git stores it: with the line ends that `.gitattributes` ask for."""
+    """Return whether a commit holds a file as git stores it: with the line ends that `.gitattributes` ask
+    for."""
     held, wanted, content = there.get(path), expected.get(path), contents.get(path)
     if held is None or wanted is None or content is None or held.mode is not wanted.mode:
         return False

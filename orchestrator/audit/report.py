@@ -83,7 +83,7 @@ class Report:
         self.kept = [one for one in self.kept if one not in dropped]
 
     def as_json(self) -> dict[str, Any]:
-        """The report as plain values."""
+        """Return the report as plain values."""
         return {
             "clean": self.clean,
             "counts": {

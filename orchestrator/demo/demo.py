@@ -104,7 +104,8 @@ def _refuse_job(spec: JobSpec) -> None:
 
 
 def _prepare(home: Path) -> Path:
-    """A fresh repository and no log of an earlier demo; answers the job file beside the repository."""
+    """Make a fresh repository, and remove the log of an earlier demo. Return the job file beside the
+    repository."""
     wheel = download(HERE / "requirements.txt", home / "downloads")
     for old in ("fleet", "docutils"):
         shutil.rmtree(home / old, ignore_errors=True)
@@ -125,7 +126,7 @@ async def _run(
     console: Console,
     lacking: Callable[[KeptTests], Iterator[str]],
 ) -> int:
-    """The fleet and, once it is up, the job; the fleet is drained whatever happens. Answers an exit code."""
+    """Start the fleet and run the job. The fleet is always drained afterwards. Return an exit code."""
     stop, hurry = asyncio.Event(), asyncio.Event()
     end = partial(stop_or_hurry, stop, hurry)
     supervisor = Supervisor(
@@ -153,7 +154,7 @@ async def _run(
 
 
 def _sandbox_problem() -> Unavailable | None:
-    """Why agents' tests can't run on this machine."""
+    """Return why agents' tests can't run on this machine."""
     try:
         bubblewrap()
     except Unavailable as problem:

@@ -53,13 +53,12 @@ def download(requirements: Path, directory: Path) -> Path:
 
 
 def _wheel(directory: Path, digest: str) -> Path | None:
-    """The wheel with this hash."""
     wheels = directory.glob("*.whl")
     return next((path for path in wheels if sha256(path.read_bytes()).hexdigest() == digest), None)
 
 
 def make_repository(wheel: Path, directory: Path) -> str:
-    """Unpack a wheel into a new git repository with one commit on `main`; answers the commit's id.
+    """Unpack a wheel into a new git repository with one commit on `main`. Return the commit's id.
 
     Raises:
         BadInput: a member's path is unsafe, or there is too much of them.
@@ -86,7 +85,7 @@ def make_repository(wheel: Path, directory: Path) -> str:
 
 
 def uncompilable(repository: Path, commit: str) -> list[str]:
-    """Every Python file of a commit that does not compile, with the reason."""
+    """Return every Python file of a commit that does not compile, with the reason."""
     repo = pygit2.Repository(str(repository))
     found = []
     for path, content in _files(repo, repo[commit].peel(pygit2.Tree), ""):

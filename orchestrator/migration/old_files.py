@@ -55,7 +55,7 @@ class OldFile:
                 self.edits[event.event_id] = version
 
     def is_settled(self, version: OldVersion) -> bool:
-        """Whether readers saw this edit, or a resolution has decided about it."""
+        """Return whether readers saw this edit, or a resolution has decided about it."""
         return version.event.event_id in self._settled
 
     def _fold(self, event: OldEvent) -> None:

@@ -42,7 +42,7 @@ class BrokerAdmin:
             raise _unavailable(error) from error
 
     def members(self, groups: Sequence[str]) -> Mapping[str, int]:
-        """How many processes are in each of the groups.
+        """Return how many processes are in each of the groups.
 
         Raises:
             Unavailable: the broker does not answer, or does not support this (the embedded one).
@@ -65,7 +65,8 @@ class BrokerAdmin:
         return self._allowed(lambda client: client.describe_topics(named, **self._with_operations))
 
     def allowed_on_groups(self, groups: Sequence[str]) -> Mapping[str, frozenset[str]]:
-        """The same for consumer groups, also for those that don't exist yet."""
+        """Return the operations that this user may perform on each consumer group, even if it does not exist
+        yet."""
         named = list(groups)
         return self._allowed(lambda client: client.describe_consumer_groups(named, **self._with_operations))
 
@@ -91,7 +92,7 @@ class BrokerAdmin:
         return self._ask(ask)
 
     def settings(self, topics: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
-        """The settings of topics, without those that this user may not read.
+        """Return the settings of topics, without those that this user may not read.
 
         Raises:
             Unavailable: the broker does not answer.
@@ -108,7 +109,7 @@ class BrokerAdmin:
         return self._ask(ask) if topics else {}
 
     def topics(self, prefix: str) -> Sequence[str]:
-        """The topics whose names start so, sorted.
+        """Return the topics with this prefix, sorted.
 
         Raises:
             Unavailable: the broker does not answer.
@@ -117,7 +118,7 @@ class BrokerAdmin:
         return sorted(name for name in names if name.startswith(prefix))
 
     def groups(self, prefix: str) -> Sequence[str]:
-        """The consumer groups whose names start so, sorted.
+        """Return the consumer groups with this prefix, sorted.
 
         Raises:
             Unavailable: the broker does not answer.
@@ -145,7 +146,7 @@ class BrokerAdmin:
                 self._result(future, KafkaError.GROUP_ID_NOT_FOUND)
 
     def _result(self, future: "Future[Any]", *ignored: int) -> Any:
-        """The broker's answer; None if it is an error with one of the `ignored` codes."""
+        """Return the broker's answer; None if it is an error with one of the `ignored` codes."""
         try:
             return future.result(self._seconds + 5)
         except KafkaException as error:

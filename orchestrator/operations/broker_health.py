@@ -96,7 +96,7 @@ async def _open_bus(client: Mapping[str, str], *, embedded: bool) -> AsyncIterat
 
 
 def user_of(client: Mapping[str, str]) -> str:
-    """The principal of these settings, as far as they name it."""
+    """Return the principal of these settings, as far as they name it."""
     protocol = str(client.get("security.protocol", "plaintext")).lower()
     is_anonymous = protocol == "plaintext" or (protocol == "ssl" and not _CERTIFICATES & client.keys())
     return f"User:{client.get('sasl.username', 'ANONYMOUS' if is_anonymous else 'NAME')}"
@@ -180,7 +180,8 @@ async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed:
 
 
 def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Finding | None:
-    """The worst difference between the settings that topics have and those that the fleet would give them."""
+    """Return the worst difference between the settings that topics have and those that the fleet would give
+    them."""
     wanted = {item.name: item.config for item in topics.settings(SERVICE_ROLES) if item.name in existing}
     note = None
     for name, found in admin.settings(list(wanted)).items():
@@ -218,6 +219,6 @@ def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
 
 
 def _some(names: Sequence[str]) -> str:
-    """The first of the names, and how many more there are."""
+    """Return the first of the names, and how many more there are."""
     more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
     return ", ".join(names[:SHOWN]) + more

@@ -38,7 +38,7 @@ class Letter:
 
 
 async def letters(fleet: Fleet) -> Mapping[str, Letter]:
-    """All dead letters by id, in the order of their partitions and offsets.
+    """Return all dead letters by id, in the order of their partitions and offsets.
 
     Raises:
         Unavailable: the broker can't be reached.
@@ -47,7 +47,7 @@ async def letters(fleet: Fleet) -> Mapping[str, Letter]:
 
 
 def told_by(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
-    """The letters among the records of the dead-letters topic, and which of them were put back.
+    """Return the letters among the records of the dead-letters topic, and which of them were put back.
 
     Foreign records and duplicate letters are skipped.
     """

@@ -56,7 +56,7 @@ class Finding:
 
 
 def good(what: str, says: str) -> Finding:
-    """All is well."""
+    """Make a finding that reports no problem."""
     return Finding(what, Grade.GOOD, says)
 
 

@@ -96,7 +96,7 @@ def check_still(known: Known) -> None:
 
 
 async def erase_states(fleet: Fleet, known: Known) -> int:
-    """Erase what the folds keep of the workspace and its jobs; answers the number of fields.
+    """Erase what the folds keep of the workspace and its jobs. Return the number of fields.
 
     Processes that hold some of it in memory notice that they have lost their partition, and reload it.
 
@@ -140,7 +140,8 @@ async def _erase(store: RedisStore, partition: int, workspace: str, ids: frozens
 
 
 def belongs(field: str, workspace: str, ids: frozenset[str]) -> bool:
-    """Whether a field of a partition's hash is about a file of the workspace, or one of these jobs and tasks.
+    """Return whether a field of a partition's hash is about a file of the workspace, or one of these jobs and
+    tasks.
 
     A field is KIND:KEY, where the key is a file key or an id, with more behind a separator for some.
     """
@@ -163,7 +164,7 @@ def check_alone(known: Known, *, is_local: bool = False) -> None:
 
 
 def erase_log(fleet: Fleet, admin: BrokerAdmin) -> tuple[Sequence[str], Sequence[str]]:
-    """Delete all topics and groups of the fleet; answers their names. Blocks.
+    """Delete all topics and groups of the fleet, and return their names. Blocks.
 
     Raises:
         BadInput: processes of the fleet still run.
@@ -187,13 +188,13 @@ def own_topics(topics: Topics, existing: Sequence[str]) -> Sequence[str]:
 
 
 def own_groups(topics: Topics, existing: Sequence[str]) -> Sequence[str]:
-    """The same of consumer groups."""
+    """Return the existing consumer groups of this fleet."""
     known = {group for access in access_by_process(topics, {}).values() for group in access.consumes}
     return [name for name in existing if name in known or _is_of_role(name, topics.group("worker."))]
 
 
 def _is_of_role(name: str, start: str) -> bool:
-    """Whether a name is this start and a role."""
+    """Return whether a name consists of `start` and a role's name."""
     try:
         check_role(name.removeprefix(start))
     except BadInput:
@@ -202,7 +203,7 @@ def _is_of_role(name: str, start: str) -> bool:
 
 
 async def erase_redis(fleet: Fleet) -> int:
-    """Delete all keys of the fleet in Redis; answers their number."""
+    """Delete all keys of the fleet in Redis, and return their number."""
     keys: list[bytes] = [
         key async for key in fleet.redis.scan_iter(match=f"{{{fleet.redis_prefix}:*", count=1_000)
     ]

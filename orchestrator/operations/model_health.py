@@ -122,7 +122,8 @@ async def call_models(roles: Sequence[Role], credentials: Credentials) -> Sequen
 
 
 def _can_call(role: Role) -> bool:
-    """Whether a role's model can be called without its coding agent. Aliases such as `sonnet` can't."""
+    """Return whether a role's model can be called without its coding agent. Aliases such as `sonnet`
+    can't."""
     if role.provider != CODING_AGENT:
         return True
     api = model_of(role).provider
@@ -159,12 +160,12 @@ _CALL_REMEDIES = {
 
 
 def _models(role: Role) -> list[Role]:
-    """The role by each of its providers that is a model."""
+    """Return a variant of the role for each of its providers that is a model."""
     return [one for _, one in model_of(role).by_provider() if one.provider in MODEL_PROVIDERS]
 
 
 async def _states(role: Role, redis: Redis, prefix: str, now: float) -> tuple[ModelState, ...]:
-    """How the models of a role are; `now` is the time of Redis.
+    """Return the states of a role's models. `now` is the time of Redis.
 
     Raises:
         Unavailable: Redis does not answer.
@@ -202,7 +203,7 @@ def _state(role: Role, breaker: BreakerState | None, line: LineState | None, now
 
 
 def _findings(states: Sequence[tuple[Role, tuple[ModelState, ...]]]) -> list[Finding]:
-    """A finding for each set of models, with the roles that ask them."""
+    """Return a finding for each set of models, with the roles that ask them."""
     alike: dict[tuple[ModelState, ...], list[str]] = {}
     for role, models in states:
         alike.setdefault(models, []).append(role.name)
@@ -237,7 +238,7 @@ def _told(model: ModelState) -> str:
 
 
 def _breaker(model: ModelState) -> str:
-    """The state of the breaker, and why the last call failed; also if that opened nothing."""
+    """Return the state of the breaker, and why the last call failed; also if that opened nothing."""
     times = f"{model.failures} failures in a row" if model.failures > 1 else "a failure"
     cause = f": {model.cause}" if model.cause else ""
     match model.breaker:

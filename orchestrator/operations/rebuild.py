@@ -139,6 +139,7 @@ class _Rebuild(Generic[S]):
 
 
 def _differing(one: Mapping[str, bytes], other: Mapping[str, bytes]) -> list[str]:
-    """The fields in which two snapshots of a partition differ, sorted; not those of the engine itself."""
+    """Return the fields in which two snapshots of a partition differ, sorted; not those of the engine
+    itself."""
     names = {name for name in {*one, *other} if not name.startswith("!")}
     return sorted(name for name in names if one.get(name) != other.get(name))

@@ -59,7 +59,7 @@ class Grant:
 
 
 def rights_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str, tuple[Right, ...]]:
-    """The least rights with which each process can work, by the names of `access_by_process` and
+    """Return the least rights with which each process can work, by the names of `access_by_process` and
     `operator`.
     """
     operations = (Operation.READ, Operation.WRITE, Operation.CREATE, Operation.DELETE)
@@ -109,7 +109,7 @@ def check_processes(processes: Iterable[str], known: Collection[str]) -> None:
 
 
 def commands(grant: Grant) -> Sequence[str]:
-    """The options of kafka-acls.sh that give a process its rights, in as few calls as possible."""
+    """Return the options of kafka-acls.sh that give a process its rights, in as few calls as possible."""
     named: dict[tuple[Pattern, Operation], list[str]] = {}
     for right in grant.rights:
         named.setdefault((right.pattern, right.operation), []).extend((f"--{right.resource}", right.name))

@@ -150,7 +150,7 @@ class _Newer:
 
 
 def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
-    """An edit as a checkout of its snapshot has it."""
+    """Return an edit as it appears in a checkout of its snapshot."""
     content = edit.content
     if content is None and edit.result is not None:  # only the mode has changed
         content = tree.contents.read(edit.result.blob)
@@ -158,6 +158,6 @@ def file_change(edit: Edit, tree: SnapshotTree) -> FileChange:
 
 
 def has_landed(draft: ProposalRecord, changes: Sequence[Change]) -> bool:
-    """Whether the edits of a draft are among these changes."""
+    """Return whether the edits of a draft are among these changes."""
     # A conflict is resolved in the same round, or by a person in a later one.
     return any(one.task_id == draft.task_id and one.round >= draft.round for one in changes)

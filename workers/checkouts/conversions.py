@@ -96,5 +96,5 @@ class Conversions:
 
 
 def _is_normalised(blob: bytes) -> bool:
-    """Whether the line ends of a blob can be converted, and converted back without loss."""
+    """Return whether the line ends of a blob can be converted, and converted back without loss."""
     return b"\r" not in blob and not is_binary(blob)

@@ -132,7 +132,8 @@ def held_commits(directory: Directory, objects: OwnObjects) -> Collection[str]:
 
 
 def current_branch(directory: Directory) -> tuple[str, str]:
-    """The file of the branch that a program has checked out, and its commit; empty if they can't be read."""
+    """Return the file of the branch that a program has checked out, and its commit; empty if they can't be
+    read."""
     head = (directory.read(".git/HEAD", 1024) or b"").decode("utf-8", "replace").strip()
     name = head.removeprefix("ref: ")
     if not name.startswith("refs/heads/") or not is_normal(name):

@@ -17,7 +17,7 @@ from codeconvoy.workers.sandbox.directory import Directory
 _MAX_INDEX_BYTES = 64 * 1024**2
 _HEADER = struct.Struct(">4sLL")
 _ENTRY = struct.Struct(">8xL12xL8xL20sH")
-"""Modification time, mode, size, blob and length of the name: git looks at nothing else in a checkout."""
+"""Modification time, mode, size, blob and length of the name: git reads nothing else in a checkout."""
 _CHECKSUM_BYTES = 20
 _MAX_NAME_BYTES = 4096
 _COMPRESSED = b"DIRC\0\0\0\4"
@@ -91,7 +91,7 @@ class IndexChanges:
         """The blobs that differ from the written ones."""
 
     def read(self, directory: Directory) -> None:
-        """Look at the index of the checkout. It is parsed only if its checksum has changed."""
+        """Read the index of the checkout. It is parsed only if its checksum has changed."""
         checksum = directory.read(".git/index", -_CHECKSUM_BYTES) or b""
         if checksum != self._checksum or not any(checksum):  # `index.skipHash` leaves zeros
             blobs = read_index(directory, ".git/index")
@@ -105,11 +105,11 @@ class IndexChanges:
         self.removed = frozenset(path for path in (*self.removed, *self._staged) if self.holds(path, None))
 
     def moved_submodules(self) -> dict[str, str]:
-        """The submodules for which the program has staged another commit, with that commit."""
+        """Return the submodules for which the program has staged another commit, with that commit."""
         return {path: new for path in self._written.select(is_submodule) if (new := self._staged.get(path))}
 
     def holds(self, path: str, entry: Entry | None) -> bool:
-        """Whether a file has been added, or removed, as it is."""
+        """Return whether a file has been added, or removed, as it is."""
         written = self._written.get(path)
         return self._staged.get(path, written and written.blob) == (entry and entry.blob)
 
@@ -119,7 +119,7 @@ class IndexChanges:
 
 
 def read_index(directory: Directory, path: str) -> dict[str, str] | None:
-    """The files in git's index, with the ids of their blobs; None: it can't be read."""
+    """Return the files in git's index, with the ids of their blobs; None: it can't be read."""
     index = directory.read(path, _MAX_INDEX_BYTES) or b""
     if index[:8] not in (b"DIRC\0\0\0\2", b"DIRC\0\0\0\3", _COMPRESSED):
         return None

@@ -62,7 +62,8 @@ def _looks_generated(path: str, entry: Entry) -> bool:
 
 
 def _with_wildcards(rules: bytes) -> bytes:
-    """The same rules, with a wildcard in each negation: after `dir/*` libgit2 drops those that have none."""
+    """Return the same rules, with a wildcard in each negation: after `dir/*` libgit2 drops those that have
+    none."""
     return _LITERAL_NEGATION.sub(rb"\1[\2]", rules)
 
 
@@ -85,7 +86,8 @@ class IgnoreRules:
         self._unwritten[_as_text(folder)] = rules
 
     def is_ignored(self, path: str, *, is_folder: bool = False) -> bool:
-        """Whether git would ignore a file or directory. In an ignored directory nothing can be exempt."""
+        """Return whether git would ignore a file or directory. In an ignored directory nothing can be
+        exempt."""
         parent = path.rpartition("/")[0]
         if parent not in self._folders:
             self._folders[parent] = self.is_ignored(parent, is_folder=True)

@@ -158,7 +158,7 @@ class _Walk:
 
 
 def _is_environment(folder: str, names: Collection[str]) -> bool:
-    """Whether a folder is a virtual environment of Python's. `venv` is also a name for source code."""
+    """Return whether a folder is a virtual environment of Python's. `venv` is also a name for source code."""
     return folder.rpartition("/")[2] == "venv" and "pyvenv.cfg" in names
 
 

@@ -9,7 +9,7 @@ _MAX_LINK_BYTES = 4095
 
 
 def can_write(path: str) -> bool:
-    """Whether git on Linux would check out this path. Fewer paths can be proposed: see `is_normal`."""
+    """Return whether git on Linux would check out this path. Fewer paths can be proposed: see `is_normal`."""
     return is_normal(path) or all(
         part.lower() not in (b"", b".", b"..", b".git") and len(part) <= MAX_COMPONENT_BYTES
         for part in os.fsencode(path).split(b"/")
@@ -17,7 +17,7 @@ def can_write(path: str) -> bool:
 
 
 def can_link(destination: bytes) -> bool:
-    """Whether Linux can make a symlink with this destination."""
+    """Return whether Linux can make a symlink with this destination."""
     return 0 < len(destination) <= _MAX_LINK_BYTES and b"\0" not in destination
 
 
@@ -28,12 +28,12 @@ def parents_of(path: str) -> list[str]:
 
 
 def collide(path: str, other: str) -> bool:
-    """Whether one of two paths would have to be a directory."""
+    """Return whether one of two paths would have to be a directory."""
     return path.startswith(f"{other}/") or other.startswith(f"{path}/")
 
 
 def stays_inside(path: str, destination: bytes) -> bool:
-    """True if a symlink at `path` can't lead out of the tree, whatever else the tree holds.
+    """Return whether a symlink at `path` can't lead out of the tree, whatever else the tree holds.
 
     It may go up first, then only down: `a/../..` could go up from wherever the symlink `a` leads.
     """

@@ -80,7 +80,7 @@ def with_older(accesses: Accesses, older: Inputs | None, tree: SnapshotTree) -> 
 
 
 def inspect_output(root: Path, tree: SnapshotTree, accesses: Accesses) -> PrepareOutput:
-    """Look at the files of a sandbox in which no program runs."""
+    """Inspect the files of a sandbox in which no program runs."""
     modules = {
         (_last_parts(path), tree.length(tree.on_disk[path]))
         for path in accesses.read

@@ -127,7 +127,7 @@ def _rename(source: int, name: str, target: int, new_name: str, how: _How) -> No
 
 
 def _is_same(staging: Directory, name: str, expected: os.stat_result) -> bool:
-    """True if a file that was moved away is the expected one, unchanged."""
+    """Return whether a file that was moved away is the expected one, unchanged."""
     with staging.folder("") as folder:
         about = os.stat(name, dir_fd=folder, follow_symlinks=False)
     now, then = ((one.st_ino, one.st_mtime_ns, one.st_size, one.st_mode) for one in (about, expected))

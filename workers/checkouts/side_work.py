@@ -88,7 +88,8 @@ def _content(objects: OwnObjects, entry: Entry | None) -> bytes:
 
 
 def _is_applied(checkout: Checkout, edit: FileChange | None, base: bytes, change: FileChange) -> bool:
-    """Whether merging a change would leave its file as it is, as after `git stash apply` or a squash."""
+    """Return whether merging a change would leave its file as it is, as after `git stash apply` or a
+    squash."""
     now, before, after = (
         edit.after if edit else checkout.tree.committed.get(change.path),
         change.before,

@@ -173,7 +173,7 @@ class SnapshotTree:
         return replace(self, files=self.files.changed(changes), edited=self.edited.union(changes))
 
     def with_file(self, path: str, content: bytes) -> "SnapshotTree":
-        """The same files and one more, or one with another content."""
+        """Return the same files and one more, or one with another content."""
         blob = blob_id(content)
         self.contents.add(blob, content)
         in_the_way = {name: None for name in self.files if collide(name, path)}
@@ -204,7 +204,7 @@ class Snapshots:
         self._opening = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     async def read(self, workspace: str, number: int) -> SnapshotTree:
-        """The files after a change.
+        """Return the files after a change.
 
         Args:
             workspace: its name.
@@ -377,14 +377,14 @@ def _is_unusual(path: str, entry: Entry) -> bool:
 
 
 def _is_file(path: str, entry: Entry, contents: ContentFile) -> bool:
-    """Whether an entry is written as a file or a symlink."""
+    """Return whether an entry is written as a file or a symlink."""
     if entry.mode is Mode.SUBMODULE or not can_write(path):
         return False
     return entry.mode is not Mode.SYMLINK or can_link(contents.read(entry.blob))
 
 
 def _only(tree: SnapshotTree) -> ContentFile:
-    """The contents of one snapshot, without those of others."""
+    """Keep only the contents of one snapshot."""
     contents = tree.repositories.new_contents()
     for entry in present(tree.files.changes).values():
         contents.add(entry.blob, tree.contents.read(entry.blob))

@@ -89,7 +89,8 @@ def resolve_url(url: str, parent: str) -> str:
 
 
 def _clones(parent: Source, declared: Declared) -> list[Path]:
-    """The places where git keeps the clone of a submodule. A linked work tree may use its main one's."""
+    """Return the places where git keeps the clone of a submodule. A linked work tree may use its main
+    one's."""
     if not isinstance(parent.location, Local):
         return []
     repo, common = parent.opened, common_directory(parent.repo)

@@ -49,7 +49,7 @@ class Move:
 
 
 def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
-    """The files after some edits."""
+    """Return the files after some edits."""
     files: dict[str, Entry | None] = {}
     for edit in edits:
         files[edit.path] = None

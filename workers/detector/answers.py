@@ -65,7 +65,7 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
 
 
 def shortened(fact: JobFact) -> JobFact:
-    """The answer alone, if a fact with all that belongs to it fits into no record."""
+    """Return the answer alone, if a fact with all that belongs to it fits into no record."""
     match fact.payload:
         case RoundAnswered(task_id=task_id, round=round_, answer=answer, result=result, proposal=proposal):
             reason = answer.reason or (TOO_LARGE if result is not None else "")
@@ -95,7 +95,7 @@ def _fact(record: ProposalRecord, fact_id: str, payload: FactPayload) -> JobFact
 
 
 def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> RoundAnswered:
-    """The answer of a round, with the result of its task if this record has brought it."""
+    """Return the answer of a round, with the result of its task if this record has brought it."""
     answer, conflict, proposed = verdict.answer, verdict.conflict, record.payload
     assert answer is not None, "checked by the caller"
     answered = RoundAnswered(task_id=record.task_id, round=record.round, answer=answer)
@@ -125,7 +125,7 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
 
 
 def merge_task_of(record: ProposalRecord, verdict: Verdict) -> Task | None:
-    """The merge that is to be made now, because of a record; None if there is none."""
+    """Return the merge that is to be made now, because of a record; None if there is none."""
     conflict = verdict.conflict
     if conflict is None or verdict.answer is not None:
         return None

@@ -62,7 +62,7 @@ def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offse
 
 
 def _landed(record: ProposalRecord, verdict: Verdict, answer: Answer, make: _Make) -> Iterator[Event]:
-    """The changes of files, the judgement of a review or test, and what was stale."""
+    """Yield the changes of files, the judgement of a review or test, and what was stale."""
     proposed = record.payload
     if not isinstance(proposed, Proposed):
         return
@@ -108,7 +108,7 @@ def _type_of(changed: Changed, proposed: Proposed) -> EventType:
 def _unresolved(
     record: ProposalRecord, verdict: Verdict, answer: Answer, before: Workspace
 ) -> tuple[str, ...]:
-    """The files in conflict, if a proposal ends because of them."""
+    """Return the files in conflict, if a proposal ends because of them."""
     if verdict.conflict is not None:
         return verdict.conflict.files
     proposed = record.payload
@@ -129,7 +129,7 @@ def _event(
     event_type: EventType,
     payload: Payload,
 ) -> Event:
-    """An event of a file. Its cause is the change that left the file as it was."""
+    """Return an event of a file. Its cause is the change that left the file as it was."""
     proposed = record.payload if isinstance(record.payload, Proposed) else None
     latest = before.file(path).change if path in known else 0
     has_changed = isinstance(payload, FileChanged | ConflictResolved)

@@ -50,25 +50,25 @@ class Attributes:
         self._directory.cleanup()
 
     def filter_of(self, path: str) -> str:
-        """The name of the filter driver that git would run on a file; empty: none."""
+        """Return the name of the filter driver that git would run on a file; empty: none."""
         named = self._get(path, "filter")
         return named if isinstance(named, str) else ""
 
     def is_crlf(self, path: str) -> bool:
-        """Whether git checks a text file out with CRLF line ends."""
+        """Return whether git checks a text file out with CRLF line ends."""
         return self._get(path, "eol") == "crlf" and self._get(path, "text") is not False
 
     def is_union(self, path: str) -> bool:
-        """Whether git keeps the lines of both sides if they conflict (`merge=union`)."""
+        """Return whether git keeps the lines of both sides if they conflict (`merge=union`)."""
         return self._get(path, "merge") == "union"
 
     def missing_filter(self, path: str, entry: Entry) -> str:
-        """Why new content can't be committed; empty if it can."""
+        """Return why new content can't be committed; empty if it can."""
         driver = self.filter_of(path) if entry.mode in (Mode.FILE, Mode.EXECUTABLE) else ""
         return f"git stores it by the filter {driver!a}, which is never run here" if driver else ""
 
     def stored(self, path: str, content: bytes, before: Callable[[], bytes]) -> bytes:
-        """The content as `git add` would store it: with the line ends that the attributes ask for.
+        """Return the content as `git add` would store it: with the line ends that the attributes ask for.
 
         Args:
             path: the file's path.
@@ -97,7 +97,7 @@ def names_above(paths: Iterable[str]) -> tuple[str, ...]:
 
 
 def is_binary(content: bytes) -> bool:
-    """Whether git takes the content for binary where it converts line ends (convert.c)."""
+    """Return whether git takes the content for binary where it converts line ends (convert.c)."""
     if b"\0" in content or content.count(b"\r") > content.count(_CRLF):
         return True
     counted = content.removesuffix(_ENDING).translate(None, b"\r\n")
@@ -106,7 +106,6 @@ def is_binary(content: bytes) -> bool:
 
 
 def _commit(repo: pygit2.Repository, files: Mapping[str, bytes]) -> pygit2.Oid:
-    """A commit that holds these files."""
     index = pygit2.Index()
     for path, content in files.items():
         index.add(pygit2.IndexEntry(path, repo.create_blob(content), FileMode.BLOB))

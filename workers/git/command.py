@@ -131,7 +131,7 @@ def git(
 
 
 def _has_ssh_command(repository: Path | None, deadline: float) -> bool:
-    """Whether the user has chosen how git runs ssh. A default of ours would override that choice."""
+    """Return whether the user has chosen how git runs ssh. A default of ours would override that choice."""
     if os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH"):
         return True
     arguments = ["config", "--default=", "--get", "core.sshCommand"]
@@ -147,7 +147,7 @@ def scratch_repository() -> Iterator[Path]:
 
 
 def default_branch(url: str) -> str:
-    """The full name of the branch that a remote's `HEAD` points to; empty if it points to none.
+    """Return the full name of the branch that a remote's `HEAD` points to; empty if it points to none.
 
     Raises:
         GitFailed, Unavailable: as `remote_refs`.
@@ -158,7 +158,7 @@ def default_branch(url: str) -> str:
 
 
 def remote_refs(url: str) -> dict[str, str]:
-    """Every ref of a remote repository, `HEAD` included, with the object it points to.
+    """Return every ref of a remote repository, `HEAD` included, with the object it points to.
 
     Raises:
         GitFailed: git could not list them.

@@ -63,7 +63,7 @@ class Rules:
     """Messages must not mention people or refer to issues, because the commits are for a pull request."""
 
     def obstacle(self, path: str, entry: Entry) -> str:
-        """Why a file is not written; empty if it is.
+        """Return why a file is not written; empty if it is.
 
         What people have committed has been through any filter, also if it moves.
         """
@@ -129,7 +129,7 @@ class _Writer:
     yet."""
 
     def commit(self, number: int, landed: Landed) -> Iterator[bytes]:
-        """One commit of the stream."""
+        """Yield one commit of the stream."""
         change = landed.change
         seconds = min(max(change.timestamp // 1000, 0), _MAX_SECONDS)
         name, address = trailers.COMMITTER
@@ -172,14 +172,14 @@ class _Writer:
         yield b"M %o %s %s\n" % (mode, blob.encode(), _quoted(path))
 
     def _blob(self, path: str) -> str:
-        """The blob that the commit before holds at a path; empty: none."""
+        """Return the blob that the commit before holds at a path; empty: none."""
         if path in self.written:
             return self.written[path][0]
         there = entry_at(self.repo, self.parent, path)
         return there.blob if there else ""
 
     def _content(self, path: str) -> bytes:
-        """The content that the commit before holds at a path; empty: none."""
+        """Return the content that the commit before holds at a path; empty: none."""
         blob, content = self.written.get(path, ("", None))
         if content is not None:
             return content
@@ -229,7 +229,7 @@ def _data(content: bytes) -> Iterator[bytes]:
 
 
 def _quoted(path: str) -> bytes:
-    """A path as a C string: fast-import takes no other with odd characters."""
+    """Return a path as a C string: fast-import takes no other with odd characters."""
     escaped = path.encode("utf-8", "surrogateescape")
     for character, code in ((b"\\", b"\\\\"), (b'"', b'\\"'), (b"\n", b"\\n")):
         escaped = escaped.replace(character, code)

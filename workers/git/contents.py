@@ -19,7 +19,7 @@ from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces
 async def read_contents(
     workspaces: Workspaces, workspace: str, files: Sequence[SeenFile], base: Base, cache: Path
 ) -> Sequence[SeenFile]:
-    """The same files with their contents: from the log, or from git if they are only there.
+    """Return the same files with their contents: from the log, or from git if they are only there.
 
     Args:
         workspaces: reads the log.
@@ -71,12 +71,12 @@ def changed_since(known: Mapping[str, SeenFile], changes: Sequence[Change]) -> d
 
 
 def is_in_git(file: SeenFile) -> bool:
-    """Whether the file exists and its content has to be read from the repository."""
+    """Return whether the file exists and its content has to be read from the repository."""
     return file.content is None and file.entry is not None and file.entry.mode is not Mode.SUBMODULE
 
 
 def fill(files: Iterable[SeenFile], blobs: Mapping[str, bytes]) -> Sequence[SeenFile]:
-    """The same files, with the contents of these blobs where they had none."""
+    """Return the same files, with the contents of these blobs where they had none."""
     return [
         replace(file, content=blobs.get(file.entry.blob))
         if file.content is None and file.entry is not None
@@ -86,7 +86,7 @@ def fill(files: Iterable[SeenFile], blobs: Mapping[str, bytes]) -> Sequence[Seen
 
 
 def read_blobs(repo: pygit2.Repository, blobs: Iterable[str]) -> dict[str, bytes]:
-    """The contents of blobs, by id.
+    """Return the contents of blobs, by id.
 
     Raises:
         Unavailable: one is not in the repository.
@@ -95,7 +95,7 @@ def read_blobs(repo: pygit2.Repository, blobs: Iterable[str]) -> dict[str, bytes
 
 
 def read_blob(repo: pygit2.Repository, blob: str) -> bytes:
-    """The content of a blob.
+    """Read the content of a blob.
 
     Raises:
         Unavailable: it is not in the repository.

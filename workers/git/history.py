@@ -65,7 +65,7 @@ def find_history(commit: str, cache: Path) -> Path | None:
 
 
 def _has_own(repo: pygit2.Repository, commit: str) -> bool:
-    """Whether the repository on disk has a commit, apart from the objects that `repo` has borrowed."""
+    """Return whether the repository on disk has a commit, apart from the objects that `repo` has borrowed."""
     return commit in pygit2.Odb(str(common_directory(repo) / "objects"))
 
 
@@ -89,19 +89,19 @@ def link_packs(source: Path, target: Path) -> None:
 
 
 def shallow_commits(git_directory: Path) -> list[str]:
-    """The commits at which the history of a shallow clone ends."""
+    """Return the commits at which the history of a shallow clone ends."""
     file = git_directory / "shallow"
     return file.read_text().split() if file.exists() else []
 
 
 def _completeness(source: Path) -> str:
-    """A digest that changes when a shallow or partial clone fetches objects that it lacked."""
+    """Return a digest that changes when a shallow or partial clone fetches objects that it lacked."""
     promised = [file.name for file in (source / _PACKS).glob("*.promisor")]
     return sha256(" ".join(sorted(shallow_commits(source) + promised)).encode()).hexdigest()[:12]
 
 
 def _nearest_ancestor(repo: pygit2.Repository, wanted: Path) -> Path | None:
-    """The existing copy that a new one can build on."""
+    """Return the existing copy that a new one can build on."""
     commit, _, completeness = wanted.name.partition("-")
     copies = {path.name.partition("-")[0]: path for path in wanted.parent.glob(f"*-{completeness}")}
     known = [repo[other].peel(pygit2.Commit) for other in copies if other in repo]
@@ -142,7 +142,8 @@ def _copy(source: Path, commit: str, ancestor: Path | None, kept: Path) -> None:
 
 @contextlib.contextmanager
 def _borrowing(source: Path, parent: Path) -> Iterator[Path]:
-    """A temporary repository with the objects of another one, and none of its settings, hooks or refs."""
+    """Yield a temporary repository with the objects of another one, and none of its settings, hooks or
+    refs."""
     with TemporaryDirectory(dir=parent) as name:
         new = Path(name).absolute() / "new"
         init_bare(new)

@@ -32,7 +32,7 @@ class Lineage:
     """The number of published changes that were not read."""
 
     def after(self, number: int) -> Sequence[Change]:
-        """The changes after this one."""
+        """Return the changes after this one."""
         assert number >= self.since, "these changes were not read"
         return self.changes[number - self.since :]
 
@@ -42,7 +42,7 @@ class Lineage:
         return self.published.rewritten if self.published else 0
 
     def number_of(self, commit: pygit2.Commit) -> int | None:
-        """The change that a commit holds; None if the workspace has not made the commit."""
+        """Return the change that a commit holds; None if the workspace has not made the commit."""
         found = of_commit(commit)
         if found is None or found.workspace != self.workspace:
             return None
@@ -52,7 +52,7 @@ class Lineage:
         return found.change if (found.task, found.job) == (change.task_id, change.job_id) else None
 
     def newest_in(self, repo: pygit2.Repository, tip: str, hidden: Sequence[str] = ()) -> tuple[str, int]:
-        """The newest own commit that another one contains, with its change; else the base, and 0."""
+        """Return the newest own commit that another one contains, with its change; else the base, and 0."""
         known, number = self.base, 0
         if self.published and contains(repo, tip, self.published.commit):
             known, number = self.published.commit, self.published.change
@@ -63,7 +63,7 @@ class Lineage:
         return known, number
 
     def heads(self, repo: pygit2.Repository, tip: str) -> list[str]:
-        """The newest commits whose changes the workspace holds, as far as `tip` may build on them."""
+        """Return the newest commits whose changes the workspace holds, as far as `tip` may build on them."""
         known, since = [self.base], 0
         if self.published and self.published.commit in repo:
             known, since = [self.published.commit], self.published.change
@@ -73,7 +73,7 @@ class Lineage:
 
 
 def walk(repo: pygit2.Repository, tip: str, hidden: Sequence[str]) -> pygit2.Walker:
-    """The commits that `tip` contains and none of `hidden` does, children before parents."""
+    """Return the commits that `tip` contains and none of `hidden` does, children before parents."""
     walker = repo.walk(pygit2.Oid(hex=tip), SortMode.TOPOLOGICAL)
     for commit in hidden:
         walker.hide(pygit2.Oid(hex=commit))
@@ -81,7 +81,7 @@ def walk(repo: pygit2.Repository, tip: str, hidden: Sequence[str]) -> pygit2.Wal
 
 
 def contains(repo: pygit2.Repository, tip: str, commit: str) -> bool:
-    """Whether a commit is another one, or one of its ancestors. A pruned commit is neither."""
+    """Return whether a commit is another one, or one of its ancestors. A pruned commit is neither."""
     return tip == commit or (
         commit in repo and repo.descendant_of(pygit2.Oid(hex=tip), pygit2.Oid(hex=commit))
     )
@@ -108,7 +108,7 @@ def incoming(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> Differe
 
 
 def _merge_bases(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> list[str]:
-    """The best common ancestor of a commit and each head."""
+    """Return the best common ancestor of a commit and each head."""
     found = (repo.merge_base(pygit2.Oid(hex=tip), pygit2.Oid(hex=head)) for head in heads)
     bases = list(dict.fromkeys(str(base) for base in found if base is not None))
     if not bases:

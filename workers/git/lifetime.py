@@ -17,7 +17,7 @@ _PATHS_SHOWN = 3
 
 
 def why_over(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
-    """Why a workspace has no pending work that the ref merges into.
+    """Return why a workspace has no pending work that the ref merges into.
 
     Args:
         repo: the workspace's repository.
@@ -37,7 +37,7 @@ def why_over(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | N
 
 
 def why_discarded(repo: pygit2.Repository, lineage: Lineage, red_tip: str | None, kept: Iterable[str]) -> str:
-    """Why the changes that failed the check must not come back. A workspace can't go on without them.
+    """Return why the changes that failed the check must not come back. A workspace can't go on without them.
 
     Args:
         repo: the workspace's repository.
@@ -53,7 +53,7 @@ def why_discarded(repo: pygit2.Repository, lineage: Lineage, red_tip: str | None
 
 
 def why_unfit(base: Base, asked: Base) -> str:
-    """Why a job's commands don't fit a workspace.
+    """Return why a job's commands don't fit a workspace.
 
     A job without a check may join a workspace with one. Its agents are then held to that check, which needs
     the same preparation and directory.
@@ -89,7 +89,8 @@ def _why_not_pending(repo: pygit2.Repository, base: Base, lineage: Lineage, tip:
 
 
 def _dropped_commit(repo: pygit2.Repository, base: Base, lineage: Lineage, tip: str | None, ref: str) -> str:
-    """A commit that the workspace has from the ref, and that was since amended, reset or rebased away."""
+    """Return a commit that the workspace has from the ref, and that was since amended, reset or rebased
+    away."""
     if not contains(repo, ref, base.commit):
         return base.commit
     published = lineage.published.change if lineage.published else 0

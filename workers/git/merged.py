@@ -10,7 +10,8 @@ from codeconvoy.workers.git.trees import changed_files, entry_at, is_utf8
 
 
 def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[str] = ()) -> bool:
-    """Whether a branch was merged, squashed or rebased into a ref, also if it was edited or reverted since.
+    """Return whether a branch was merged, squashed or rebased into a ref, also if it was edited or reverted
+    since.
 
     A squash leaves no parent to follow. It is known by its content: merging the branch into that commit would
     change nothing. If it was edited before it was committed, it is known by the trailers in its message.
@@ -46,7 +47,7 @@ def is_merged(repo: pygit2.Repository, branch: str, ref: str, tasks: Collection[
 
 
 def conflicting_paths(repo: pygit2.Repository, branch: str, ref: str) -> list[str]:
-    """The files that git can't merge between two commits, sorted."""
+    """Return the files that git can't merge between two commits, sorted."""
     if contains(repo, branch, ref):
         return []
     merged = repo.merge_commits(pygit2.Oid(hex=branch), pygit2.Oid(hex=ref))

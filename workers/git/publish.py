@@ -25,7 +25,7 @@ _IN_USE = ("rebase-merge/head-name", "rebase-apply/head-name", "BISECT_START")
 
 
 def check_branch(name: str) -> str:
-    """The branch name, if git takes it as one.
+    """Return the branch name, if git takes it as one.
 
     Raises:
         BadInput: it does not.
@@ -42,7 +42,7 @@ def check_branch(name: str) -> str:
 
 
 def branch_tip(source: Source, branch: str) -> str | None:
-    """The commit that a branch points to, present in the source's repository; None: no such branch.
+    """Return the commit that a branch points to, present in the source's repository; None: no such branch.
 
     Raises:
         Unavailable: the remote can't be reached.
@@ -151,7 +151,7 @@ def check_not_checked_out(source: Source, branch: str) -> None:
 
 
 def _checked_out(repo: pygit2.Repository) -> Iterator[tuple[str, str]]:
-    """Each work tree of the repository, also of a bare one, with the branches that it is on."""
+    """Yield each work tree of the repository, also of a bare one, with the branches that it is on."""
     main = common_directory(repo)
     # A bare repository with an index is used with a work tree elsewhere (`git --work-tree`).
     if not pygit2.Repository(str(main)).is_bare or (main / "index").exists():
@@ -179,7 +179,7 @@ def _read(path: Path) -> str:
 
 
 def _resolved(repo: pygit2.Repository, name: str) -> str:
-    """The ref that a symbolic one leads to."""
+    """Return the ref that a symbolic one leads to."""
     for _ in range(_MAX_LINKS):
         found = repo.references.get(name) if pygit2.reference_is_valid_name(name) else None
         if found is None or not isinstance(found.target, str):

@@ -89,7 +89,7 @@ def push_arguments(url: str, branch: str, current: str | None, tip: str) -> list
 
 
 def is_outage(output: str) -> bool:
-    """Whether a push that failed with this output may succeed later without anybody's help."""
+    """Return whether a push that failed with this output may succeed later without anybody's help."""
     return bool(_OUTAGE.search(output)) and not _REJECTION.search(output)
 
 

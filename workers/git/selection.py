@@ -68,7 +68,7 @@ class Unfit(Exception):
 def select(
     source: Source, globs: Sequence[str], exclude: Sequence[str] = (), paths: Sequence[str] = ()
 ) -> Selection:
-    """The files of a commit that the globs match, without the excluded ones, and the paths.
+    """Return the files of a commit that the globs match, without the excluded ones, and the paths.
 
     Raises:
         BadInput: see `match`, `inspect` and `check_selected`.
@@ -86,7 +86,7 @@ def select(
 
 
 def attribute_files(files: Files) -> list[str]:
-    """The paths of the `.gitattributes` files: not of those for files that the log can't name."""
+    """Return the paths of the `.gitattributes` files: not of those for files that the log can't name."""
     return [
         path
         for path, entry in files.items()
@@ -99,7 +99,8 @@ def attribute_files(files: Files) -> list[str]:
 def match(
     files: Files, globs: Sequence[str], exclude: Sequence[str], paths: Sequence[str]
 ) -> Mapping[str, str]:
-    """The paths that a job asks for. Each is given with the field that names it; empty: a glob matches it.
+    """Return the paths that a job asks for. Each is given with the field that names it; empty: a glob matches
+    it.
 
     Args:
         files: what there is.
@@ -175,12 +176,12 @@ def check_selected(selection: Selection) -> None:
 
 
 def printable(path: str) -> str:
-    """The path with escapes for bytes that are not UTF-8, which no record can hold."""
+    """Return the path with escapes for bytes that are not UTF-8, which no record can hold."""
     return path.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
 
 
 def read_checked(repo: pygit2.Repository, entry: Entry) -> bytes:
-    """A file's content from git; its size is looked at before it is loaded.
+    """Return a file's content from git; its size is looked at before it is loaded.
 
     Raises:
         Unfit: it is too large, or missing.

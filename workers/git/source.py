@@ -85,7 +85,7 @@ class Source:
 
 
 def locate(repository: str) -> Local | Remote:
-    """Whether this names a local path or a URL; nothing is opened.
+    """Classify a repository as a local path or a URL, without opening it.
 
     Raises:
         BadInput: it is neither, or not safe to hand to git.
@@ -127,7 +127,7 @@ def locate(repository: str) -> Local | Remote:
 
 
 def check_ref(ref: str) -> str:
-    """The ref, if it is one that may be handed to git.
+    """Return the ref, if it is one that may be handed to git.
 
     Raises:
         BadInput: it is not.
@@ -170,7 +170,8 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
 
 
 def common_directory(repo: pygit2.Repository) -> Path:
-    """The git directory with a repository's objects. A linked work tree shares that of its main one."""
+    """Return the git directory with a repository's objects. A linked work tree shares that of its main
+    one."""
     own = Path(repo.path)
     shared = own / "commondir"
     return (own / shared.read_text().strip()).resolve() if shared.exists() else own
@@ -192,7 +193,7 @@ def ref_name(source: Source, ref: str) -> str:
 
 
 def _head_name(source: Source) -> str:
-    """The branch that `HEAD` is on, or else its commit."""
+    """Return the branch that `HEAD` is on, or else its commit."""
     if isinstance(source.location, Local):
         return source.commit if source.opened.head_is_detached else source.opened.head.name
     try:
@@ -209,7 +210,7 @@ def _lookup(repo: pygit2.Repository, ref: str) -> pygit2.Reference | None:
 
 
 def ref_tip(source: Source, ref: str) -> str | None:
-    """The commit that a ref names now; None: there is none any more."""
+    """Return the commit that a ref names now; None: there is none any more."""
     return _resolve(source.opened, ref)
 
 
@@ -245,7 +246,7 @@ def fetch_commits(source: Source, commits: Sequence[str]) -> None:
 
 
 def remote_refs_of(url: str) -> dict[str, str]:
-    """The refs of a remote, with git's failures put in our words.
+    """Return the refs of a remote, and turn git's failures into errors for the user.
 
     Raises:
         BadInput: there is no repository at the URL.
@@ -309,7 +310,7 @@ def _open_local(path: Path) -> pygit2.Repository:
 
 
 def _around(path: Path, reason: str) -> Path | None:
-    """The root of the repository that a directory is in; None: it is in none.
+    """Return the root of the repository that a directory is in; None: it is in none.
 
     Raises:
         BadInput: the repository is in a format that can't be read.
@@ -354,7 +355,7 @@ def remove_mirror(mirror: Path) -> None:
 
 
 def _open_mirror(url: str, ref: str, cache: Path) -> tuple[pygit2.Repository, str | None]:
-    """The mirror of a URL, made or brought up to date, and what the ref names in it."""
+    """Return the mirror of a URL, made or brought up to date, and what the ref names in it."""
     mirror = mirror_of(url, cache)
     mirror.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     refs = remote_refs_of(url)
@@ -416,7 +417,6 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _resolve(repo: pygit2.Repository, ref: str) -> str | None:
-    """The id of the commit that a ref names, or None."""
     try:
         return str(repo.revparse_single(ref).peel(pygit2.Commit).id)
     except (KeyError, ValueError, pygit2.GitError):

@@ -61,7 +61,7 @@ class Trailers:
 
 
 def one_line(text: str, limit: int) -> str:
-    """The text as one line without control characters, at most `limit` characters."""
+    """Return the text as one line without control characters, at most `limit` characters."""
     line = _UNPRINTABLE.sub(" ", text).strip()
     return line if len(line) <= limit else line[: limit - 1].rstrip() + "…"
 
@@ -73,7 +73,8 @@ def message(
     reviewers: Sequence[str] = (),
     weakened: Sequence[CheckFinding] = (),
 ) -> str:
-    """The whole message of a commit. Trailers at the end of the body, such as a sign-off, stay trailers."""
+    """Return the whole message of a commit. Trailers at the end of the body, such as a sign-off, stay
+    trailers."""
     values = ((key, one_line(str(getattr(trailers, name)), 1_000)) for name, key in _KEYS.items())
     lines = [f"Reviewed-by: {reviewer}" for reviewer in reviewers]
     if reviewers:  # an author can't add to them
@@ -98,7 +99,7 @@ def _digest(tree: str, parents: Sequence[str]) -> str:
 
 
 def parse(text: str) -> Trailers | None:
-    """The trailers of a commit message, or None if it is not the message of one change.
+    """Return the trailers of a commit message, or None if it is not the message of one change.
 
     A squash of several commits names several changes, and so gives None as well.
     """
@@ -114,7 +115,7 @@ def parse(text: str) -> Trailers | None:
 
 
 def text_of(commit: pygit2.Commit) -> str:
-    """The message of a commit, whatever its encoding."""
+    """Return the message of a commit, whatever its encoding."""
     return commit.raw_message.decode("utf-8", "replace")
 
 

@@ -23,7 +23,7 @@ _MODES = {number: mode for mode, number in GIT_MODES.items()}
 
 
 def files_of(repo: pygit2.Repository, commit: str) -> dict[str, Entry]:
-    """All files, symbolic links and submodules of a commit."""
+    """Return all files, symbolic links and submodules of a commit."""
     files: dict[str, Entry] = {}
     pending = [(b"", repo[commit].peel(pygit2.Tree))]
     while pending:
@@ -47,7 +47,7 @@ def entry_at(repo: pygit2.Repository, commit: str, path: str) -> Entry | None:
 
 
 def hides_files(repo: pygit2.Repository, commit: str, path: str) -> bool:
-    """Whether a path is a directory of a commit that has files whose names are not UTF-8."""
+    """Return whether a path is a directory of a commit that has files whose names are not UTF-8."""
     tree = repo[commit].peel(pygit2.Tree)
     item = tree[path] if path in tree else None  # noqa: SIM401 - a tree has no `get`
     return isinstance(item, pygit2.Tree) and not all(map(is_utf8, files_of(repo, str(item.id))))
@@ -56,7 +56,7 @@ def hides_files(repo: pygit2.Repository, commit: str, path: str) -> bool:
 def changed_files(
     repo: pygit2.Repository, before: str, after: str
 ) -> dict[str, tuple[Entry | None, Entry | None]]:
-    """The files that differ between two commits, as both have them."""
+    """Return the files that differ between two commits, as both have them."""
     old, new = (repo[commit].peel(pygit2.Tree) for commit in (before, after))
     diff = old.diff_to_tree(new, flags=DiffOption.INCLUDE_TYPECHANGE | DiffOption.SKIP_BINARY_CHECK)
     return {
@@ -74,7 +74,7 @@ def _entry(oid: pygit2.Oid, mode: int) -> Entry:
 
 
 def is_utf8(path: str) -> bool:
-    """Whether the log can hold a path: others stay in git alone."""
+    """Return whether the log can hold a path: others stay in git alone."""
     return path.isascii() or not any("\ud800" <= character <= "\udfff" for character in path)
 
 

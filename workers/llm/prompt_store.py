@@ -169,19 +169,19 @@ class PromptStore(Protocol):
         ...
 
     async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]:
-        """The calls of a task that are kept, in order."""
+        """Return the calls of a task that are kept, in order."""
         ...
 
     async def prompt(self, workspace: str, sha: str) -> KeptPrompt | None:
-        """A prompt, while it is kept."""
+        """Return a prompt, or None if it is no longer stored."""
         ...
 
     async def reply(self, workspace: str, sha: str) -> str | None:
-        """A reply, while it is kept."""
+        """Return a reply, or None if it is no longer stored."""
         ...
 
     async def forget(self, workspace: str) -> int:
-        """Erase all of a workspace; answers the number of texts and lists."""
+        """Erase everything of a workspace. Return the number of texts and lists."""
         ...
 
 
@@ -270,12 +270,12 @@ class RedisPrompts(PromptStore):
 
 
 def is_prompt_key(key: bytes) -> bool:
-    """Whether a key of Redis belongs to `RedisPrompts`, under any prefix."""
+    """Return whether a key of Redis belongs to `RedisPrompts`, under any prefix."""
     return key.startswith(b"{") and key.partition(b":")[2].startswith(b"kept}:")
 
 
 def prompt_of(request: Call, redact: Redact) -> KeptPrompt:
-    """The copy of a prompt that is kept."""
+    """Return the copy of a prompt that is kept."""
     schema = request.json_schema
     return KeptPrompt(
         system=redact(request.system),

@@ -65,7 +65,7 @@ class Meter(Protocol):
     """Counts what the requests of one call cost."""
 
     async def begin(self) -> None:
-        """A request is about to be sent.
+        """Note that a request is about to be sent.
 
         Raises:
             Unavailable: it must not be.
@@ -81,7 +81,7 @@ class Receiver(Protocol):
     """The program whose request is forwarded: it gets the response while it comes."""
 
     def is_gone(self) -> bool:
-        """Whether it has closed its connection."""
+        """Return whether the caller has closed its connection."""
         ...
 
     async def begin(self, status: int, headers: Mapping[str, str]) -> None:
@@ -288,7 +288,7 @@ class Provider(Protocol):
     name: str
 
     async def call(self, request: Call) -> Reply:
-        """One call. Cancelling it closes its HTTP stream.
+        """Make one call. Cancelling it closes its HTTP stream.
 
         Raises:
             CallFailed: no reply, within the deadline.
@@ -346,7 +346,7 @@ def reply_of(
     request_id: str | None,
     written: object = 0,
 ) -> Reply:
-    """A reply with its usage in the one convention; what it cost in money is not known here.
+    """Build a reply with normalised token counts. Its price is not known here.
 
     Args:
         provider: named in the usage.

@@ -45,7 +45,7 @@ def percent_of(fields: Mapping[str, object]) -> int:
 
 
 def total(usages: Sequence[Usage]) -> Usage | None:
-    """The usage of all calls of one answer, under the first one's provider, model and prompt."""
+    """Return the usage of all calls of one answer, under the first one's provider, model and prompt."""
     if not usages:
         return None
     return msgspec.structs.replace(

@@ -48,7 +48,7 @@ class MovedCalls:
 
     @contextmanager
     def go(self, task: Task) -> Iterator[Spent]:
-        """One go at a task: what its calls use is added up."""
+        """Add up the usage of the calls in one attempt at a task."""
         key, spent = (task.task_id, task.round), Spent(task.role)
         self._goes[key] = spent
         try:
@@ -63,15 +63,15 @@ class MovedCalls:
             spent.used += tokens
 
     def finished(self, request: Call, usage: Usage) -> None:
-        """A request was answered."""
+        """Count a request that was answered."""
         self._use(request, usage.tokens_in + usage.tokens_out)
 
     def cancelled(self, request: Call) -> None:
-        """A request was cancelled before its answer was there."""
+        """Count a request that was cancelled before its reply."""
         self._use(request, input_tokens(request))
 
     def moved(self, role: str, policy: str) -> None:
-        """A file changed under a call."""
+        """Count that a file has changed during a call."""
         self._calls.labels(role, policy).inc()
 
     def wasted(self, role: str, tokens: int) -> None:

@@ -43,7 +43,7 @@ class MapStore(Protocol):
     """Stores maps. Every method may raise Unavailable."""
 
     async def get(self, task: Task, tokens: int) -> RepoMap | None:
-        """The map that this round of a task was shown."""
+        """Return the map that this round of a task was shown."""
         ...
 
     async def put(self, task: Task, whole: RepoMap) -> None:
@@ -103,7 +103,8 @@ class Mapper:
         return whole
 
     async def _imported(self, job_id: str) -> Sequence[str]:
-        """The files of the job: its tasks come after its import, and may be ahead of the projection."""
+        """Return the files of the job: its tasks come after its import, and may be ahead of the
+        projection."""
         clock = asyncio.get_running_loop().time
         ends = clock() + IMPORT_SECONDS
         while (imported := await self._jobs.imported(job_id)) is None:

@@ -91,7 +91,7 @@ class Outliner:
         self._parser, self._uses = Parser(language), Query(language, _USES)
 
     def outline(self, source: bytes) -> Outline:
-        """The outline of a source: the same for the same bytes."""
+        """Return the outline of a source: the same for the same bytes."""
         root = self._parser.parse(as_utf_8(source[:MAX_SOURCE_BYTES])).root_node
         names = Counter(map(_name, QueryCursor(self._uses).captures(root).get("name", ())))
         names.pop("", None)
@@ -158,7 +158,8 @@ def _part(node: Node, field: str) -> str:
 
 
 def _constant(statement: Node, within: int, depth: int) -> Definition | None:
-    """A name that a module or class gives a value: shown without the value, with its type if stated."""
+    """Return a name that a module or class gives a value: shown without the value, with its type if
+    stated."""
     assignment = statement.named_child(0)
     if assignment is None or assignment.type != "assignment":
         return None
@@ -184,6 +185,6 @@ def _line(node: Node) -> str:
 
 
 def _name(node: Node) -> str:
-    """An identifier; empty where it is too long to be looked for."""
+    """Return an identifier; empty where it is too long to be looked for."""
     text = node.text or b""
     return text.decode("utf-8", "replace") if len(text) <= MAX_NAME_CHARS else ""

@@ -47,17 +47,17 @@ def _is_meant(word: str, definers: Mapping[str, Sequence[int]]) -> bool:
 
 
 def _is_several(name: str) -> bool:
-    """Whether a name is made of several words, as no word of a sentence is."""
+    """Return whether a name is made of several words, as no word of a sentence is."""
     return "_" in name.strip("_") or (any(char.isupper() for char in name[1:]) and not name.isupper())
 
 
 def words(text: str) -> frozenset[str]:
-    """The words of a text that may be names in code."""
+    """Return the words of a text that may be names in code."""
     return frozenset(word for word in _WORD.findall(text) if len(word) >= _LEAST_CHARS)
 
 
 def rank(outlines: Mapping[str, Outline], own: Iterable[str], goal: str) -> list[Ranked]:
-    """All definitions, those that matter most to a task first.
+    """Return all definitions, those that matter most to a task first.
 
     Args:
         outlines: of the repository's files, by path.
@@ -87,7 +87,7 @@ _Edge = tuple[int, str, float]
 
 
 def _definers(paths: Sequence[str], outlines: Mapping[str, Outline]) -> Mapping[str, Sequence[int]]:
-    """The files that define each name, by their numbers."""
+    """Return the files that define each name, by their numbers."""
     found: dict[str, dict[int, None]] = {}
     for number, path in enumerate(paths):
         for each in outlines[path].definitions:
@@ -138,7 +138,7 @@ def _weight(name: str, named: frozenset[str]) -> float:
 
 
 def _summed(edges: Iterable[_Edge]) -> list[tuple[int, float]]:
-    """The edges of a file, one to each other file, their weights summing up to 1."""
+    """Return the edges of a file, one to each other file, their weights summing up to 1."""
     weights: dict[int, float] = {}
     for file, _, weight in edges:
         weights[file] = weights.get(file, 0.0) + weight

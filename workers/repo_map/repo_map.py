@@ -67,7 +67,7 @@ class MapExcerpt:
 
 
 def budget(options: Mapping[str, str]) -> int:
-    """The tokens that a role's options allow for its map."""
+    """Return the tokens that a role's options allow for its map."""
     return int(options.get("map_tokens", DEFAULT_TOKENS))
 
 
@@ -88,7 +88,7 @@ def nearest(paths: Iterable[str], origin: str) -> list[str]:
 def make(
     outlines: Mapping[str, Outline], path: str, own: Collection[str], goal: str, size: int, files: int
 ) -> RepoMap:
-    """The map for a task.
+    """Return the map for a task.
 
     Args:
         outlines: of the files that are looked at, by path; empty ones where a language is not known.
@@ -124,7 +124,7 @@ def make(
 
 
 def _chain(definitions: Sequence[Definition], number: int) -> list[int]:
-    """The classes that a definition is in, the outermost first, and itself."""
+    """Return the classes that a definition is in, the outermost first, and itself."""
     found: list[int] = []
     while number >= 0:
         found.append(number)
@@ -174,7 +174,7 @@ def _drawn(lines: Iterable[Line]) -> list[str]:
 
 
 def _fitting(texts: Iterable[str], limit: int) -> list[str]:
-    """The first ones that fit, a line each."""
+    """Return the first ones that fit, a line each."""
     kept, used = list[str](), 0
     for text in texts:
         used += _bytes(text)

@@ -21,7 +21,7 @@ _MEMBERS = frozenset(
 def read_names(
     language: str, content: bytes, kinds: Collection[str] = (), *, is_deep: bool = True
 ) -> Iterator[Name]:
-    """The names that a file defines, imports or assigns.
+    """Yield the names that a file defines, imports or assigns.
 
     Args:
         language: its grammar.
@@ -59,7 +59,7 @@ def read_names(
 
 
 def read_uses(language: str, content: bytes) -> frozenset[str]:
-    """The names that a file uses, without those that it imports, and without members of something."""
+    """Return the names that a file uses, without those that it imports, and without members of something."""
     pending, found = [Parser(Language(GRAMMARS[language].load())).parse(content).root_node], set[str]()
     while pending:
         node = pending.pop()

@@ -20,7 +20,7 @@ class Pairs(tuple[tuple[object, object], ...]):
 
 
 def read_names(form: str, content: bytes) -> Iterator[Name]:
-    """The keys of a file, each behind those that it is below."""
+    """Return the keys of a file, each qualified by the keys above it."""
     try:
         documents = _PARSERS[form](content)
     except ValueError:
@@ -70,7 +70,7 @@ def _toml(content: bytes) -> Sequence[object]:
 
 
 def _yaml(content: bytes) -> Sequence[object]:
-    """The documents, each with its anchors behind it: of a doubled one the later counts."""
+    """Return the documents, each followed by its anchors. Of a duplicate anchor, the later one counts."""
     import yaml
 
     documents: list[object] = []

@@ -126,7 +126,8 @@ def _find_rearranged(
 
 
 def only_repeats(merged: bytes, edited: bytes, last: bytes) -> bool:
-    """Whether a merge into an edit of `last` adds no new line, and does not bring it closer to `last`."""
+    """Return whether a merge into an edit of `last` adds no new line, and does not bring it closer to
+    `last`."""
     has_same_lines = set(split_lines(merged)) == set(split_lines(edited))
     return has_same_lines and _distance(last, merged) >= _distance(last, edited)
 

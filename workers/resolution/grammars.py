@@ -44,7 +44,7 @@ class Grammar(NamedTuple):
     """The function of the package that gives the grammar."""
 
     def load(self) -> object:
-        """The grammar, for `tree_sitter.Language`."""
+        """Return the grammar, for `tree_sitter.Language`."""
         return getattr(import_module(self.package), self.function)()
 
 
@@ -56,12 +56,11 @@ def _types(*names: str) -> frozenset[str]:
 
 
 def _each(names: str, value: T) -> dict[str, T]:
-    """The same for each of these types."""
     return dict.fromkeys(names.split(), value)
 
 
 def _text(node: Node | None) -> str:
-    """The source of a node, without white space and the quotes around it."""
+    """Return the source of a node, without white space and the quotes around it."""
     if node is None or node.text is None:
         return ""
     return _SPACE.sub("", node.text.decode("utf-8", "replace")).strip("\"'`")
@@ -75,7 +74,7 @@ _name = _field("name")
 
 
 def _named(prefix: str = "", *, field: str = "name") -> Rule:
-    """The rule of a node with one or several names, of which `_` is none."""
+    """Return the rule of a node with one or several names, of which `_` is none."""
 
     def labels(node: Node, marks: Sequence[Node]) -> Iterator[str]:
         found = map(_text, node.children_by_field_name(field))
@@ -85,7 +84,7 @@ def _named(prefix: str = "", *, field: str = "name") -> Rule:
 
 
 def _both(first: Rule, second: Rule) -> Rule:
-    """The rule of what is a type and a value."""
+    """Return the rule of what is a type and a value."""
 
     def labels(node: Node, marks: Sequence[Node]) -> Iterator[str]:
         yield from first(node, marks)
@@ -99,7 +98,7 @@ def _itself(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 
 def _leaves(node: Node | None, kinds: frozenset[str]) -> Iterator[str]:
-    """The names in a pattern that takes a value apart."""
+    """Yield the names in a pattern that takes a value apart."""
     pending = [node] if node is not None else []
     while pending:
         one = pending.pop()
@@ -162,7 +161,7 @@ def _script_variable(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 
 def _script_member(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """A member of a class or object; a signature is one of several overloads."""
+    """Label a member of a class or object. A signature is one of several overloads."""
     words = "".join(f"{child.type} " for child in node.children if child.type in _WORDS)
     is_signature = node.type.endswith("signature")
     yield f"{words}{_name(node)}{_text(node.child_by_field_name('parameters')) if is_signature else ''}"
@@ -189,7 +188,7 @@ def _script_export(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 
 def _script_assignment(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """A member that is assigned, such as `module.exports.load` or `Door.prototype.open`."""
+    """Label an assigned member, such as `module.exports.load` or `Door.prototype.open`."""
     left = node.child_by_field_name("left")
     if left is not None and left.type == "member_expression":
         yield _text(left)
@@ -257,7 +256,7 @@ def _go_method(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 
 def _go_field(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """The names of a field, or the type that is embedded."""
+    """Yield the names of a field, or the type that is embedded."""
     names = node.children_by_field_name("name") or node.children_by_field_name("type")
     return (_text(name).rpartition(".")[2] for name in names if _text(name) != "_")
 
@@ -300,7 +299,7 @@ def _java_function(node: Node, marks: Sequence[Node]) -> Iterator[str]:
 
 
 def _java_type(parameter: Node) -> str:
-    """The type of a parameter, as the compiled class has it."""
+    """Return the type of a parameter, as the compiled class has it."""
     if parameter.type == "spread_parameter":
         kinds = [one for one in parameter.named_children if one.type != "modifiers"]
         return f"{_erased(kinds[0])}[]" if kinds else ""
@@ -313,7 +312,7 @@ def _erased(kind: Node | None) -> str:
 
 
 def _java_import(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """The class that is imported; static imports may share a name, since methods can be overloaded."""
+    """Yield the class that is imported; static imports may share a name, since methods can be overloaded."""
     named = [one for one in node.named_children if "comment" not in one.type]
     if len(named) == 1:
         is_static = any(child.type == "static" for child in node.children)
@@ -345,7 +344,7 @@ _JAVA = Grammar(
 
 
 def _rust(prefix: str = "") -> Rule:
-    """A name with the condition under which it exists."""
+    """Return a name with the condition under which it exists."""
     return lambda node, marks: (f"{name}{_condition(marks)}" for name in _named(prefix)(node, marks))
 
 
@@ -354,7 +353,7 @@ def _condition(marks: Sequence[Node]) -> str:
 
 
 def _rust_impl(node: Node, marks: Sequence[Node]) -> Iterator[str]:
-    """An implementation of a trait, of which a type has one; of others it has any number."""
+    """Label an implementation of a trait. A type has only one of each, but any number of inherent ones."""
     if trait := _text(node.child_by_field_name("trait")):
         yield f"impl {trait} for {_text(node.child_by_field_name('type'))}{_condition(marks)}"
 

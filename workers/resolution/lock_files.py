@@ -11,5 +11,5 @@ _LOCK_FILE = re.compile(
 
 
 def is_lock_file(path: str) -> bool:
-    """Whether a package manager writes this file."""
+    """Return whether a package manager writes this file."""
     return bool(_LOCK_FILE.search(path))

@@ -102,7 +102,7 @@ class _Lines:
         return bool(words) and self.count[words] < other.count[words]
 
     def holds(self, side: "_Lines", number: int, before: "_Lines", other: "_Lines") -> bool:
-        """Whether a line that a side has added is here: as it is, or changed a little.
+        """Return whether a line that a side has added is here: as it is, or changed a little.
 
         Lines that were there before, or that the other side has added, are no proof of it.
         """
@@ -125,7 +125,7 @@ def _words(row: str) -> Words:
 
 
 def _without_comments(path: str, text: str) -> str:
-    """The text, line for line, without what is only a comment."""
+    """Return the text, line for line, without what is only a comment."""
     if path.lower().endswith(_MARKUP):
         return _HTML_COMMENT.sub(lambda found: "\n" * found[0].count("\n"), text)
     if len(text) > MAX_LEXED_BYTES:
@@ -157,13 +157,14 @@ def _numbers(start: int, count: int) -> tuple[int, ...]:
 
 
 def is_repeated(first: tuple[bytes | None, bytes | None], again: tuple[bytes | None, bytes | None]) -> bool:
-    """Whether an edit only inserts what an earlier one has inserted. Each is given as before and after."""
+    """Return whether an edit only inserts what an earlier one has inserted. Each is given as before and
+    after."""
     (before, _), (texts, is_all) = _insertions(*first), _insertions(*again)
     return is_all and bool(texts) and set(texts) <= set(before)
 
 
 def _insertions(base: bytes | None, side: bytes | None) -> tuple[Sequence[bytes], bool]:
-    """The texts that an edit inserts, and whether that is all that it does."""
+    """Return the texts that an edit inserts, and whether that is all that it does."""
     if side is None or b"\0" in side[:BINARY_PROBE]:
         return (), False
     rows = side.splitlines(keepends=True)

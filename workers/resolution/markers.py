@@ -18,7 +18,7 @@ _REGION = re.compile(
 
 
 def has_conflict(content: bytes) -> bool:
-    """Whether a file holds markers of a conflict with others' edits."""
+    """Return whether a file holds markers of a conflict with others' edits."""
     return _START.search(content) is not None
 
 

@@ -18,7 +18,7 @@ _WORD = re.compile(r"[\w$]+")
 
 
 def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
-    """The names that the merged file uses, and that one side has removed with all their uses."""
+    """Return the names that the merged file uses, and that one side has removed with all their uses."""
     if len(merged) > MAX_BYTES:
         return ()
     base, ours, theirs = (side or b"" for side in sides)
@@ -37,6 +37,6 @@ def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]
 
 
 def _outermost(language: str, content: bytes) -> set[str]:
-    """The names that can be used everywhere in a file, and in no other one without an import."""
+    """Return the names that can be used everywhere in a file, and in no other one without an import."""
     names = read_names(language, content, _OWN.get(language, ()), is_deep=False)
     return {found[1] for name in names if (found := _OUTERMOST.fullmatch(name.label))}

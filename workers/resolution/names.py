@@ -35,8 +35,8 @@ Read = Callable[[bytes], Iterator[Name]]
 
 
 def doubled_names(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
-    """The names that both sides added to one scope. A double that one side has by itself is legal, and so is
-    another one of a name that was repeated before."""
+    """Return the names that both sides added to one scope. A double that one side has by itself is legal, and
+    so is another one of a name that was repeated before."""
     read = _reader(path)
     if read is None or len(merged) > MAX_BYTES:
         return ()
@@ -52,7 +52,7 @@ def doubled_names(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
 
 
 def names_in(path: str, content: bytes) -> frozenset[str]:
-    """The labels of all names; none of a format that is not known, or of a file that can't be read."""
+    """Return the labels of all names; none of a format that is not known, or of a file that can't be read."""
     read = _reader(path)
     if read is None or len(content) > MAX_BYTES:
         return frozenset()
@@ -65,13 +65,14 @@ def format_of(path: str) -> str:
 
 
 def compiled_language(path: str) -> str:
-    """The language of a program whose names a compiler looks up; empty for all others. Python has ruff."""
+    """Return the language of a program whose names a compiler looks up; empty for all others. Python has
+    ruff."""
     module, name = _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))
     return name if module == "code_names" and name != "python" else ""
 
 
 def _doubles(read: Read, content: bytes) -> Counter[str]:
-    """How often each name occurs again in its scope."""
+    """Return how often each name occurs again in its scope."""
     counts: Counter[tuple[int, str]] = Counter()
     for name, count in Counter(_found(read, content)).items():
         counts[name.scope, name.label] += 1 if name.source else count

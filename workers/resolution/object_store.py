@@ -43,11 +43,11 @@ class ObjectStore:
         return self._repository.create_blob(content)
 
     def content(self, blob: str) -> bytes:
-        """The bytes of a blob."""
+        """Return the bytes of a blob."""
         return self._objects.held[Oid(hex=blob).raw][1]
 
     def tree(self, files: Tree) -> Oid:
-        """A tree of these files. The contents of those that no merge looks into need not be held."""
+        """Build a tree of these files. Contents that no merge reads need not be held."""
         index = pygit2.Index()
         for path, entry in files.items():
             oid = Oid(hex=entry.blob)
@@ -62,7 +62,7 @@ class ObjectStore:
         return self._repository.merge_trees(base, ours, theirs, flags=MergeFlag.FIND_RENAMES)
 
     def renames(self, base: Oid, side: Oid) -> Mapping[str, str]:
-        """The former paths of the files that a side has renamed, by their new paths."""
+        """Return the former paths of the files that a side has renamed, by their new paths."""
         return {
             delta.new_file.path: delta.old_file.path
             for delta in self._diff(base, side).deltas
@@ -83,18 +83,18 @@ class ObjectStore:
 
 
 def entry_of(found: IndexEntry) -> Entry:
-    """The entry of an index as the logs name it."""
+    """Return the entry of an index as the logs name it."""
     return Entry(blob=str(found.id), mode=_MODES[found.mode])
 
 
 def file_entry(content: bytes) -> Entry:
-    """The entry of a regular file."""
+    """Return the entry of a regular file."""
     return Entry(blob=blob_id(content))
 
 
 @contextmanager
 def object_store() -> Iterator[ObjectStore]:
-    """A fresh store, gone with everything in it at the end of the block."""
+    """Open a fresh store, which is discarded at the end of the block."""
     with tempfile.TemporaryDirectory(prefix="convoy-merge-") as name:
         directory = Path(name)
         for part in ("objects", "refs", "info"):
@@ -136,8 +136,8 @@ class _Objects(pygit2.OdbBackend):
         self.held[oid.raw] = kind, bytes(data)
 
     def exists_cb(self, oid: Oid) -> bool:
-        """Whether the object is held."""
+        """Return whether the object is held."""
         return oid.raw in self.held
 
     def refresh_cb(self) -> None:
-        """Nothing to look at again."""
+        """Do nothing: the store has no cache to refresh."""

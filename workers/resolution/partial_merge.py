@@ -50,7 +50,7 @@ def _unmasked(masked: list[bytes]) -> bytes:
 
 
 def _split(marked: bytes) -> tuple[tuple[bytes, ...], tuple[Region, ...]]:
-    """The texts around the regions of a masked merge, and the regions."""
+    """Return the texts around the regions of a masked merge, and the regions."""
     sections: list[list[bytes]] = [[]]
     for line in lines(marked):
         if line.startswith((_ENDED, _UNENDED)):

@@ -34,7 +34,7 @@ class PartialMerge:
     """The whole sides, in the order of each region."""
 
     def assembled(self, replacements: Mapping[int, bytes]) -> bytes:
-        """The file with a replacement for each region, by number. No replacement reaches beyond its
+        """Return the file with a replacement for each region, by number. No replacement reaches beyond its
         region: one that lacks a final newline gets one, unless it ends the file."""
         parts = [self.texts[0]]
         for region, after in zip(self.regions, self.texts[1:], strict=True):
@@ -46,7 +46,7 @@ class PartialMerge:
         return b"".join(parts)
 
     def refusal(self, content: bytes) -> str:
-        """Why a content is not taken for this merge; nothing if it may be."""
+        """Return why a content is not taken for this merge; nothing if it may be."""
         known = {line for side in self.sides for line in _MARKERS.findall(side)}
         marker = next((line for line in _MARKERS.findall(content) if line not in known), None)
         if marker is not None:
@@ -74,7 +74,7 @@ class PartialMerge:
 
 
 def lines(content: bytes) -> list[bytes]:
-    """The lines of the content, each with its b"\\n" (the last one maybe without)."""
+    """Return the lines of the content, each with its b"\\n" (the last one maybe without)."""
     return re.findall(rb"[^\n]*\n|[^\n]+", content)
 
 

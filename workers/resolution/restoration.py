@@ -136,7 +136,7 @@ class _Restorer:
         return {line.strip() for line in self._read(entry).splitlines() if _WORD.search(line)}
 
     def _is_copy(self, now: FileVersion) -> bool:
-        """Whether a file is still there, although the agent has written it under another name."""
+        """Return whether a file is still there, although the agent has written it under another name."""
         return now.path not in self._edits or self._edits[now.path].after is not None
 
     def _lacking_content(self, history: History, made: Entry, *, ignores_blank: bool) -> set[int]:
@@ -305,7 +305,7 @@ class _Restorer:
         return Entry(blob=blob, mode=mode)
 
     def _is_text(self, entry: Entry | None) -> bool:
-        """Whether a version can be merged by lines. An absent file counts as an empty text."""
+        """Return whether a version can be merged by lines. An absent file counts as an empty text."""
         has_lines = entry is None or entry.mode in (Mode.FILE, Mode.EXECUTABLE)
         return has_lines and b"\0" not in self._read(entry)[:BINARY_PROBE]
 

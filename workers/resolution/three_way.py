@@ -125,8 +125,8 @@ def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> M
 
 
 def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
-    """The blobs whose contents a merge looks into: of files that both sides changed, and of those that a side
-    has deleted or added, which may be renames."""
+    """Return the blobs whose contents a merge looks into: of files that both sides changed, and of those that
+    a side has deleted or added, which may be renames."""
     blobs: set[str] = set()
     for path in ours.keys() & theirs.keys():
         entries = (base.get(path), ours[path], theirs[path])

@@ -71,7 +71,7 @@ def unreadable(path: str, merged: bytes, held: Sequence[bytes]) -> tuple[str, ..
 
 
 def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
-    """Why the merged file can't be read, or what a linter finds in it and in neither side."""
+    """Return why the merged file can't be read, or what a linter finds in it and in neither side."""
     suffix = PurePosixPath(path).suffix.lower()
     parse = _PARSERS.get(suffix)
     if parse is _parse_yaml and max(map(len, (merged, *sides))) > MAX_YAML_BYTES:
@@ -89,7 +89,7 @@ def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
 
 
 def _new_markers(candidate: bytes, sides: Sequence[bytes]) -> str:
-    """The first conflict marker of the candidate that no side holds, or the empty string."""
+    """Return the first conflict marker of the candidate that no side holds, or the empty string."""
     known = {line for side in sides for line in _MARKER.findall(side)}
     return next((ascii(line)[2:-1] for line in _MARKER.findall(candidate) if line not in known), "")
 
@@ -149,7 +149,7 @@ def _as_utf8(content: bytes) -> bytes:
 
 
 def _flaw(parse: Callable[[bytes], None], content: bytes) -> str:
-    """Why the content can't be parsed, or the empty string."""
+    """Return why the content can't be parsed, or the empty string."""
     try:
         parse(content)
     except NOT_PYTHON as error:

@@ -21,7 +21,7 @@ _PAST_NS = 10 * 10**9
 
 
 def split_reads(times: Mapping[str, int]) -> tuple[frozenset[str], frozenset[str]]:
-    """The files that were opened one by one, and those that a search has gone through.
+    """Return the files that were opened one by one, and those that a search has gone through.
 
     Args:
         times: when each file was read, in nanoseconds.
@@ -42,7 +42,7 @@ def unread_times(now_ns: int) -> tuple[int, int]:
 
 
 def records_reads(directory: Path, now_ns: int) -> bool:
-    """Whether the file system records reads: of two new files it must show the one that is read."""
+    """Return whether the file system records reads: of two new files it must show the one that is read."""
     canaries = [directory / f".canary-{kind}" for kind in ("read", "unread")]
     try:
         for canary in canaries:

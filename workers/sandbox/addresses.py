@@ -45,7 +45,7 @@ def choose_address(found: Sequence[_Address], refused: Collection[_Address]) -> 
 
 
 def is_public(address: _Address) -> bool:
-    """True if an address belongs to the internet, and to no network behind a router or gateway."""
+    """Return whether an address belongs to the internet, and to no network behind a router or gateway."""
     if isinstance(address, ipaddress.IPv6Address):
         # The others translate to IPv4, to any address of it.
         return address in _GLOBAL_IPV6 and address.is_global and not (address.teredo or address.sixtofour)
@@ -58,7 +58,7 @@ async def _look_up(host: str) -> Sequence[_Address]:
 
 
 def _own_addresses() -> Iterator[_Address]:
-    """The internet addresses of this machine."""
+    """Yield the internet addresses of this machine."""
     for addresses in psutil.net_if_addrs().values():
         for one in addresses:
             if one.family in (socket.AF_INET, socket.AF_INET6):

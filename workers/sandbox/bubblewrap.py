@@ -46,7 +46,7 @@ _OFFLINE = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_offline"
 
 
 def inside(directory: str, stage: str) -> str:
-    """The path of a directory of the stage, as the command sees it."""
+    """Return the path of a directory of the stage, as the command sees it."""
     return _INSIDE[directory] if stage == STAGE else f"{stage}/{directory}"
 
 

@@ -1,6 +1,6 @@
 """The certificate authorities that a sandbox trusts.
 
-To add a login to a request over HTTPS, or to see that it is a download, the worker must be the other end of
+To add a login to a request over HTTPS, or to check that it is a download, the worker must be the other end of
 that connection. Such a sandbox also trusts an authority of its own, whose key stays with the worker.
 """
 

@@ -108,7 +108,7 @@ def homes(cgroup: str, mountinfo: str) -> Mapping[str, Path]:
 
 
 def _make(home: Path, name: str, limits: Mapping[str, _Settings]) -> ControlGroup | None:
-    """A group in `home` that holds at least one of the limits, or None."""
+    """Return a group in `home` that holds at least one of the limits, or None."""
     _sweep(home)
     path = home / name
     try:

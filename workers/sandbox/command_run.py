@@ -138,7 +138,7 @@ async def run(
 
 
 def not_executed(why: Unavailable) -> CommandOutcome:
-    """The outcome of a command for which there is no sandbox, or whose service has failed."""
+    """Return the outcome of a command for which there is no sandbox, or whose service has failed."""
     if isinstance(why, ServiceFailed):
         return CommandOutcome(-1, False, why.reason.encode(), "none", failed_service=why)
     unset = why.limits if isinstance(why, Unlimited) else ()

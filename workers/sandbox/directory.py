@@ -40,7 +40,7 @@ class Directory:
 
     @contextlib.contextmanager
     def folder(self, path: str, *, create: bool = False) -> Iterator[int]:
-        """A descriptor of a directory below; "" is this one.
+        """Open a directory below this one; "" is this one.
 
         Raises:
             OSError: it isn't there, or a part of the path is no directory.
@@ -166,7 +166,7 @@ class Directory:
             parent, _, name = parent.rpartition("/")
 
     def read(self, path: str, limit: int) -> bytes | None:
-        """The content of a regular file, or where a symlink leads; None: there is neither.
+        """Return the content of a regular file, or where a symlink leads; None: there is neither.
 
         It doesn't count as read afterwards. Of a longer file the first `limit` bytes are given, or with
         a negative limit the last ones.
@@ -186,7 +186,7 @@ def give(path: str | Path, owner: os.stat_result, folder: int | None = None) -> 
 
 
 def open_folder(name: str, parent: int) -> int:
-    """A descriptor of a directory that this process may read and write to, whatever was done to it.
+    """Open a directory for reading and writing, whatever its permissions are.
 
     Raises:
         OSError: there is no directory of that name below the parent.

@@ -16,7 +16,8 @@ def in_pages(length: int) -> int:
 
 
 def place_for(size: int, memory: Path = MEMORY) -> Path:
-    """The directory for files of this size together: in memory if that has room, else the usual one."""
+    """Return the directory for files of this size together: in memory if that has room, else the usual
+    one."""
     usual = Path(tempfile.gettempdir())
     try:
         about = os.statvfs(memory)

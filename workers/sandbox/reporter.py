@@ -144,7 +144,7 @@ class _UnittestFinder:
 
 
 def _is_test_run(argv: list[str]) -> bool:
-    """True for the arguments of `python -m pytest`, `python -m unittest` and `pytest`."""
+    """Return whether the arguments are those of `python -m pytest`, `python -m unittest` or `pytest`."""
     if not {"--version", "-V", "--help", "-h"}.isdisjoint(argv):
         return False
     rest = iter(argv[1:])

@@ -460,7 +460,7 @@ def _rlimits(limits: Limits, *, counted: bool) -> list[tuple[int, int]]:
 
 @contextlib.contextmanager
 def _readable(content: bytes) -> Iterator[int]:
-    """A descriptor that the content, less than a pipe holds, can be read from once."""
+    """Yield a descriptor that the content, less than a pipe holds, can be read from once."""
     reading, writing = os.pipe()
     try:
         os.write(writing, content)

@@ -107,7 +107,7 @@ _Code = list[tuple[int, int, int, int]]
 
 
 def filter_program(machine: str, *, owned_memory_only: bool = False) -> bytes:
-    """The filter for a machine of `MACHINES`.
+    """Build the filter for a machine of `MACHINES`.
 
     Args:
         machine: its name in uname(2).

@@ -21,7 +21,7 @@ from codeconvoy.workers.toolchains.shared_files import place_files
 
 READY_SECONDS = 120.0
 WATCH_SECONDS = (2.0, 60.0)
-"""The pause between two looks at an agent's services, and the longest one if they keep failing."""
+"""The pause between checks of an agent's services, and the longest one if they keep failing."""
 _QUOTED_CHARS = 1_200
 _SUPERVISOR = """\
 exec 3>&1 >&2

@@ -78,7 +78,7 @@ class Session:
         return self._process.returncode is not None
 
     def begin(self, wall_seconds: float) -> None:
-        """The program has started: in so many seconds all of its processes are killed."""
+        """Note that the program has started. All of its processes are killed after `wall_seconds`."""
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(wall_seconds, self._time_out)
 
@@ -109,7 +109,8 @@ class Session:
             yield chunk
 
     async def lines(self) -> AsyncIterator[bytes]:
-        """The lines of the program's stdout, without their ends, until all its processes have closed it."""
+        """Yield the lines of the program's stdout, without their ends, until all its processes have closed
+        it."""
         rest = bytearray()
         async for chunk in self.chunks():
             first, *others = chunk.split(b"\n")
@@ -121,7 +122,7 @@ class Session:
             yield bytes(rest)
 
     def errors(self) -> bytes:
-        """The end of what the program has written to stderr."""
+        """Return the end of what the program has written to stderr."""
         return bytes(self._errors)
 
     def interrupt(self, number: signal.Signals = signal.SIGINT) -> None:

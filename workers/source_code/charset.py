@@ -106,14 +106,14 @@ class Charset:
         return self.codec.startswith(("utf-16", "utf-32"))
 
     def decode(self, part: bytes) -> str:
-        """The text of a part of the file, without its byte order mark."""
+        """Return the text of a part of the file, without its byte order mark."""
         part = part.removeprefix(self.bom) if self.bom else part
         if not self.mark:
             return part.decode(self.codec, "surrogatepass" if self.is_wide else "replace")
         return _marked(part.decode(self.codec, "surrogateescape"), self.mark)
 
     def encode(self, text: str) -> bytes:
-        """The bytes of new text, without a byte order mark.
+        """Return the bytes of new text, without a byte order mark.
 
         Raises:
             Unwritable: it holds a character that the encoding does not have.
@@ -133,7 +133,7 @@ UTF_8 = Charset()
 
 
 def charset_of(content: bytes) -> Charset:
-    """How a file is written. Total: whatever the bytes are, they are read as something."""
+    """Detect a file's encoding. This never fails: any bytes are read as some text."""
     if (marked := _by_bom(content)) is not None:
         return marked
     head = content[:_HEAD].decode("latin-1")
@@ -151,13 +151,14 @@ def charset_of(content: bytes) -> Charset:
 
 
 def as_utf_8(content: bytes) -> bytes:
-    """The file's text in UTF-8, for tools that read nothing else."""
+    """Return the file's text in UTF-8, for tools that read nothing else."""
     charset = charset_of(content)
     return content if charset == UTF_8 else charset.decode(content).encode("utf-8", "replace")
 
 
 def is_binary(content: bytes, probe: int) -> bool:
-    """Whether there is a NUL in the first bytes, as git looks for one, and it is no UTF-16 or UTF-32."""
+    """Return whether there is a NUL in the first bytes, as git looks for one, and it is no UTF-16 or
+    UTF-32."""
     if b"\0" not in content[:probe]:
         return False
     charset = _by_bom(content)
@@ -198,12 +199,12 @@ def _decodes(content: bytes, codec: str) -> bool:
 
 
 def _first(content: bytes, names: Iterable[str]) -> str:
-    """The first of these encodings that explains all bytes; empty if none does."""
+    """Return the first of these encodings that explains all bytes; empty if none does."""
     return next((name for name in names if _decodes(content, name)), "")
 
 
 def _is_nearly_utf_8(content: bytes) -> bool:
-    """Whether some bytes are stray in a text that is UTF-8 otherwise.
+    """Return whether some bytes are stray in a text that is UTF-8 otherwise.
 
     In other encodings hardly any bytes look like a character of UTF-8, and if so, rarely like a Latin one.
     """
@@ -215,7 +216,7 @@ def _is_nearly_utf_8(content: bytes) -> bool:
 
 
 def _detected(content: bytes) -> str:
-    """The likeliest encoding that explains all bytes; empty if none does."""
+    """Return the likeliest encoding that explains all bytes; empty if none does."""
     import chardet  # takes 50 ms, which most processes never need
 
     sample = _sample(content)
@@ -256,7 +257,8 @@ def _sample(content: bytes) -> bytes:
 
 
 def _is_misread(text: str) -> bool:
-    """Whether Greek, Cyrillic or letters further east are mixed with Latin ones, or never two in a row."""
+    """Return whether Greek, Cyrillic or letters further east are mixed with Latin ones, or never two in a
+    row."""
     runs = _OTHER_SCRIPT.findall(text)
     return bool(runs) and (max(map(len, runs)) < 2 or _MIXED.search(text) is not None)
 
@@ -267,7 +269,7 @@ def _is_typographic(text: str) -> bool:
 
 
 def _free_mark(text: str) -> str:
-    """A character that the text does not hold."""
+    """Return a character that the text does not hold."""
     return next(mark for mark in _marks() if mark not in text)
 
 
@@ -276,5 +278,5 @@ def _marks() -> Iterator[str]:
 
 
 def _marked(text: str, mark: str) -> str:
-    """The text with a mark and hex digits for each stray byte."""
+    """Return the text with a mark and hex digits for each stray byte."""
     return re.sub("[\udc80-\udcff]", lambda found: f"{mark}{ord(found[0]) - 0xDC00:02x}", text)

@@ -49,7 +49,7 @@ class _Names:
 
 
 def dropped(before: Mapping[str, bytes | None], after: Mapping[str, bytes | None]) -> Mapping[str, list[str]]:
-    """The definitions of each file that none of the files has any more.
+    """Return the definitions of each file that none of the files has any more.
 
     Args:
         before: the files as they were.
@@ -85,14 +85,14 @@ def mentioned(name: str, path: str, texts: Sequence[str]) -> bool:
 
 
 def asks_for_blank(path: str, text: str) -> bool:
-    """Whether a text asks for a file to become empty."""
+    """Return whether a text asks for a file to become empty."""
     name = re.escape(path.rpartition("/")[2])
     what = rf"(?:[`'\"]?(?:[\w.-]+/)*{name}(?!\w)|files?\b|contents?\b|everything\b)"
     return re.search(_BLANKED.format(what=what), text, re.IGNORECASE | re.MULTILINE) is not None
 
 
 def _names(path: str, content: bytes) -> _Names | None:
-    """The names of a file; None where it is not Python."""
+    """Return the names of a file; None where it is not Python."""
     if not path.endswith(SUFFIXES):
         return None
     try:

@@ -13,7 +13,7 @@ threads at it make each other fail with a SystemError. The filters of warnings a
 
 
 def python_tree(content: bytes) -> ast.Module:
-    """The syntax tree of source that declares its own encoding (PEP 263). Warnings are left out.
+    """Parse source that declares its own encoding (PEP 263). Warnings are suppressed.
 
     Raises:
         SyntaxError, ValueError, RecursionError, MemoryError: it can't be parsed.

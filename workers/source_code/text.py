@@ -55,7 +55,7 @@ EMPTY = Text((), (), ())
 
 
 def decode(content: bytes) -> Text:
-    """The bytes as lines. Total: see `charset_of`."""
+    """Decode a file into lines. This never fails: see `charset_of`."""
     charset = charset_of(content)
     text = charset.decode(content)
     newline = "\r" if "\n" not in text and "\r" in text else "\n"
@@ -86,7 +86,7 @@ class Replacement:
 
 
 def trimmed(text: Text, region: Replacement) -> Replacement:
-    """The region without the lines that it leaves as they are at its start and end."""
+    """Return the region without the lines that it leaves as they are at its start and end."""
     old, new = text.lines[region.start : region.stop], region.lines
     same = min(len(old), len(new))
     head = next((i for i in range(same) if old[i] != new[i]), same)
@@ -96,7 +96,7 @@ def trimmed(text: Text, region: Replacement) -> Replacement:
 
 
 def encode(text: Text, regions: Iterable[Replacement], *, closed: bool | None = None) -> bytes:
-    """The file's bytes after the regions (apart, in order, trimmed) were replaced.
+    """Return the file's bytes after the regions (apart, in order, trimmed) were replaced.
 
     Args:
         text: the file.
@@ -120,7 +120,8 @@ def encode(text: Text, regions: Iterable[Replacement], *, closed: bool | None = 
 
 
 def rewritten(base: bytes | None, content: str) -> bytes:
-    """The bytes of a file's whole new text, whose line ends are its own, in the encoding that the file has.
+    """Return the bytes of a file's whole new text, whose line ends are its own, in the encoding that the file
+    has.
 
     Raises:
         Unwritable: it holds what the encoding can't hold.
@@ -137,7 +138,7 @@ _Row = tuple[str, str, bytes | None]
 
 
 def _written(text: Text, rows: Sequence[_Row]) -> bytes:
-    """The bytes of the rows, where the file was `text` before."""
+    """Return the bytes of the rows, where the file was `text` before."""
     charset = text.charset
     declares = _declared([line for line, _, _ in rows[:_HEAD_LINES]])
     if declares != _declared(text.lines[:_HEAD_LINES]) and not charset.bom:

@@ -8,12 +8,12 @@ BYTES_PER_TOKEN = 3
 
 
 def estimate(*texts: str | bytes) -> int:
-    """The tokens of these texts together, rather too many than too few."""
+    """Estimate the tokens of these texts together, erring on the high side."""
     return -(-sum(_size(text) for text in texts) // BYTES_PER_TOKEN)
 
 
 def room(tokens: int) -> int:
-    """The bytes of a text that is estimated at no more than so many tokens."""
+    """Return the bytes of a text that is estimated at no more than so many tokens."""
     return tokens * BYTES_PER_TOKEN
 
 

@@ -93,7 +93,7 @@ class StateStore(Protocol):
         ...
 
     async def load_all(self, wanted: Mapping[int, Sequence[str]]) -> Mapping[int, Loaded]:
-        """The same of several partitions, each as of a moment of its own."""
+        """Load several partitions. Each is read atomically, but not all at the same moment."""
         ...
 
     async def commit(self, owner: str, writes: Sequence[Write]) -> None:
@@ -109,16 +109,16 @@ class StateStore(Protocol):
         ...
 
     def scan(self, partition: int, prefix: str) -> AsyncIterator[tuple[str, bytes]]:
-        """All fields whose name starts with the prefix."""
+        """Yield all fields whose name starts with the prefix."""
         ...
 
     async def fields(self, partition: int) -> Mapping[str, bytes]:
-        """All fields of a partition but its owner, as of one moment."""
+        """Return all fields of a partition but its owner, as of one moment."""
         ...
 
 
 def state_key(prefix: str, name: str, partition: int) -> str:
-    """The Redis key of the hash with a partition's states and its M: one slot of a cluster."""
+    """Return the Redis key of the hash with a partition's states and its M: one slot of a cluster."""
     return f"{{{prefix}:{name}:{partition}}}"
 
 
@@ -134,11 +134,11 @@ class RedisStore(StateStore):
         self._switch, self._put = redis.register_script(_SWITCH), redis.register_script(_PUT)
 
     def key(self, partition: int, shadow: bool = False) -> str:
-        """The Redis key of a partition's hash; a rebuild writes to its shadow, in the same slot."""
+        """Return the Redis key of a partition's hash; a rebuild writes to its shadow, in the same slot."""
         return state_key(self._prefix, self._name, partition) + (":shadow" if shadow else "")
 
     def shadow(self) -> "RedisStore":
-        """The same store, writing to the shadow hashes."""
+        """Return the same store, writing to the shadow hashes."""
         return _ShadowStore(self._redis, self._prefix, self._name)
 
     @override
@@ -163,7 +163,7 @@ class RedisStore(StateStore):
 
     @override
     async def commit(self, owner: str, writes: Sequence[Write]) -> None:
-        """One request, whatever the number of partitions."""
+        """Commit the writes of any number of partitions in one request."""
         calls = [(self.key(write.partition), _arguments(owner, write)) for write in writes]
         answers = await run_script(self._redis, self._commit, calls)
         for write, answer in zip(writes, answers, strict=True):
@@ -217,13 +217,13 @@ class _ShadowStore(RedisStore):
     """The shadow hashes of a store, while a rebuild fills them."""
 
     def key(self, partition: int, shadow: bool = True) -> str:
-        """The shadow hash of a partition."""
+        """Return the shadow hash of a partition."""
         return super().key(partition, shadow=True)
 
 
 def _arguments(owner: str, write: Write) -> list[str | bytes | int]:
-    """The arguments of the script that commits. The fields are one of them, with their sizes in another:
-    a client takes longer over thousands of arguments than Redis does over cutting one up."""
+    """Return the arguments of the script that commits. The fields are one of them, with their sizes in
+    another: a client takes longer over thousands of arguments than Redis does over cutting one up."""
     sets = [(field_bytes(name), value) for name, value in write.changes.items() if value is not None]
     deletes = [field_bytes(name) for name, value in write.changes.items() if value is None]
     texts = [text for pair in sets for text in pair] + deletes
@@ -299,7 +299,7 @@ class MemoryStore(StateStore):
         return {name: value for name, value in self._hashes.get(partition, {}).items() if name != OWNER}
 
     def snapshot(self) -> Mapping[int, Mapping[str, bytes]]:
-        """All fields but the owners, for comparisons."""
+        """Return all fields but the owners, for comparisons."""
         return {
             partition: {name: value for name, value in sorted(fields.items()) if name != OWNER}
             for partition, fields in self._hashes.items()

@@ -27,23 +27,23 @@ Values = Sequence[bytes | None]
 
 
 def field_bytes(name: str) -> bytes:
-    """The name of a field in Redis. It may hold the key of a foreign record that is not UTF-8."""
+    """Return the name of a field in Redis. It may hold the key of a foreign record that is not UTF-8."""
     return name.encode("utf-8", "surrogateescape")
 
 
 def field_name(raw: bytes) -> str:
-    """The reverse of `field_bytes`."""
+    """Decode a field name that `field_bytes` has encoded."""
     return raw.decode("utf-8", "surrogateescape")
 
 
 def batches(whole: Sequence[T], size: int) -> Iterator[Sequence[T]]:
-    """The whole in order, at most so many at once."""
+    """Split a sequence into batches of at most `size` items, in order."""
     for start in range(0, len(whole), size):
         yield whole[start : start + size]
 
 
 def in_parts(read: ReadFields) -> ReadFields:
-    """The same reads, of `MAX_FIELDS` at most: each part as of a moment of its own."""
+    """Split reads into parts of at most `MAX_FIELDS`. Only each part is atomic."""
 
     async def read_parts(fields: Sequence[str]) -> Sequence[bytes | None]:
         values: list[bytes | None] = []
@@ -66,7 +66,7 @@ class _Answer:
         self.left = left
 
     def put(self, number: int, values: Values) -> None:
-        """One part of it is known."""
+        """Store one part of the response."""
         self.parts[number] = values
         self.left -= 1
         if not self.left and not self.future.done():
@@ -92,7 +92,7 @@ class BatchedReads:
         self._asking: asyncio.Task[None] | None = None
 
     async def read(self, wanted: Sequence[tuple[str, Sequence[str]]]) -> Sequence[Values]:
-        """The values of fields of some hashes: each hash's as of one moment after this call.
+        """Return the values of fields of some hashes: each hash's as of one moment after this call.
 
         Raises:
             Unavailable: Redis can't be reached.

@@ -25,7 +25,7 @@ def reached() -> Iterator[None]:
 async def run_script(
     redis: Redis, script: AsyncScript, calls: Sequence[tuple[str, Sequence[str | bytes | int]]]
 ) -> list[Any]:
-    """The answers of a script to these calls (key and arguments), which go in one request.
+    """Run a script for these calls (key and arguments) in one request, and return the results.
 
     Raises:
         Unavailable: Redis can't be reached or refused a call; others of the calls may have run.

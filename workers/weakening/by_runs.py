@@ -122,7 +122,8 @@ def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[
 def evades_failure(
     diff: TestDiff, findings: Sequence[CheckFinding], before: RunResult, after: RunResult
 ) -> bool:
-    """Whether a change gets rid of failures of a red head by other means than making the tests pass."""
+    """Return whether a change gets rid of failures of a red head by other means than making the tests
+    pass."""
     findings = [one for one in findings if one.kind is not FindingKind.REWRITTEN]
     if before.has_passed or not findings:
         return False

@@ -94,12 +94,13 @@ class TestFile:
 
 
 def belongs_to_tests(path: str) -> bool:
-    """Whether a file holds tests, or their fixtures and data, and no code of the project."""
+    """Return whether a file holds tests, or their fixtures and data, and no code of the project."""
     return matches(_SUPPORT, path)
 
 
 def is_collected(path: str) -> bool:
-    """Whether test runners look for tests in a file of this name, unless they are configured otherwise."""
+    """Return whether test runners look for tests in a file of this name, unless they are configured
+    otherwise."""
     return bool(_COLLECTED.search(path))
 
 

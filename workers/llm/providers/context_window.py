@@ -2,7 +2,7 @@
 
 
 def context_window(provider: str, model: str) -> int | None:
-    """The tokens that a model takes; None where that is not known."""
+    """Return the tokens that a model takes; None where that is not known."""
     from genai_prices.data_snapshot import get_snapshot  # only processes that call models need the data
 
     try:

@@ -99,7 +99,7 @@ def refusals(error: object, used: Collection[str]) -> frozenset[str]:
 
 
 def is_limit_too_high(error: object) -> bool:
-    """Whether a server knows the output limit, and takes only a lower one."""
+    """Return whether a server knows the output limit, and takes only a lower one."""
     text = explained(error)
     return any(limit in text for limit in LIMITS) and bool(_OF_VALUE.search(text))
 
@@ -110,7 +110,7 @@ def explained(error: object) -> str:
 
 
 def _first_named(text: str, used: Collection[str]) -> set[str]:
-    """The feature that a text names first, if possible before those that it recommends."""
+    """Return the feature that a text names first, if possible before those that it recommends."""
     cut = _ALTERNATIVES.search(text)
     for part in (text[: cut.start()] if cut else text, text):
         spots = [
@@ -139,7 +139,7 @@ def _texts(error: object, depth: int) -> Iterator[str]:
 
 
 def _names(error: object, depth: int = 0) -> Iterator[str]:
-    """The fields that an error names as such."""
+    """Yield the fields that an error names as such."""
     match error:
         case str():
             for found in _IN_TEXT.finditer(error):
@@ -157,7 +157,7 @@ def _names(error: object, depth: int = 0) -> Iterator[str]:
 
 
 def _field(path: Sequence[str]) -> Iterator[str]:
-    """The field that a path leads to, or into."""
+    """Yield the field that a path leads to, or into."""
     if path and path[0] != "messages":
         yield path[0]
     elif "role" in path:

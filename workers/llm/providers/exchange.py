@@ -167,7 +167,8 @@ class Server:
         return End.CUT
 
     def _no_answer(self, document: Document) -> CallFailed:
-        """The failure of a document that holds something else; perhaps an error in a form of its own."""
+        """Return the failure of a document that holds something else; perhaps an error in a form of its
+        own."""
         text = explained(document).replace(self.key or "[key]", "[key]")[:MAX_CAUSE_CHARS]
         reason = f"{self.name}: the reply holds no answer{f': {text}' if text else '. Check base_url'}"
         return CallFailed(Failure.GARBLED, reason)
@@ -184,7 +185,7 @@ class Server:
         return reply
 
     def _without_reason(self, request: Call, reply: Reply, end: End) -> Reply:
-        """The reply, if it is complete without a finish reason.
+        """Return the reply, if it is complete without a finish reason.
 
         A whole one is, below its limit. The end of a stream proves nothing: llama-cpp-python also writes
         [DONE] when it drops a reply for the next request. So from a server that never names a reason whole

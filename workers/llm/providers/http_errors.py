@@ -108,7 +108,7 @@ def connection_failure(provider: str, error: Exception, *, is_timeout: bool) -> 
 
 
 def _cause(error: BaseException) -> str:
-    """The operating system's reason for a failed connection, such as `connection refused`."""
+    """Return the operating system's reason for a failed connection, such as `connection refused`."""
     cause, last = error, error
     for _ in range(MAX_CAUSES):
         if isinstance(cause, OSError) and cause.strerror:
@@ -171,7 +171,7 @@ def _with_usage_limit(failed: CallFailed, headers: Mapping[str, str], message: s
 
 
 def _is_quota(body: object) -> bool:
-    """Whether an error means that the account is empty. Vendors send that as 429 and as 400, too."""
+    """Return whether an error means that the account is empty. Vendors send that as 429 and as 400, too."""
     error = body.get("error", body) if isinstance(body, dict) else body
     codes = []
     if isinstance(error, dict):

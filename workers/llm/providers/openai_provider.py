@@ -110,7 +110,7 @@ def chat_body(request: Call) -> dict[str, Any]:
 
 
 def _turns(request: Call) -> Sequence[dict[str, str]]:
-    """The messages, with the system text in a role that the server knows."""
+    """Return the messages, with the system text in a role that the server knows."""
     roles = {SYSTEM: "system", DEVELOPER: "developer"}
     role = next((name for feature, name in roles.items() if feature not in request.left_out), "user")
     turns: list[dict[str, str]] = []

@@ -133,7 +133,7 @@ def url_of(role: Role) -> str:
 
 
 def is_same_server(first: str, second: str) -> bool:
-    """Whether two URLs have the same scheme, host and port."""
+    """Return whether two URLs have the same scheme, host and port."""
     try:
         return _origin(first) == _origin(second)
     except ValueError:
@@ -146,7 +146,7 @@ def _origin(url: str) -> tuple[str, str | None, int]:
 
 
 def key_headers(provider: str, key: str) -> Mapping[str, str]:
-    """The header that holds the key; none if there is no key."""
+    """Return the header that holds the key; none if there is no key."""
     if not key:
         return {}
     if provider == "anthropic":

@@ -66,7 +66,7 @@ class CountedRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 def is_count_key(key: bytes) -> bool:
-    """Whether a key of Redis holds a `CountedRequest`, under any prefix."""
+    """Return whether a key of Redis holds a `CountedRequest`, under any prefix."""
     return key.startswith(b"{") and key.partition(b":")[2].startswith(f"{COUNTS}:".encode())
 
 
@@ -155,14 +155,14 @@ def _role(content: object) -> str:
 
 
 def _without_id(content: object) -> object:
-    """A part without an id of its own. Programs make new ones for the same messages."""
+    """Return a part without an id of its own. Programs make new ones for the same messages."""
     if not isinstance(content, dict) or content.get("type") == "item_reference":
         return content
     return {name: value for name, value in content.items() if name != "id"}
 
 
 def _without_marks(content: object) -> object:
-    """A part without the marks for the server's cache, which move from request to request."""
+    """Return a part without the marks for the server's cache, which move from request to request."""
     match content:
         case dict():
             return {
@@ -176,7 +176,7 @@ def _without_marks(content: object) -> object:
 
 
 def _said(content: object) -> Iterator[str]:
-    """The texts of a message, with the calls of tools and their results."""
+    """Yield the texts of a message, with the calls of tools and their results."""
     match content:
         case str():
             yield content

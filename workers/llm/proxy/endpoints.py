@@ -138,7 +138,7 @@ def reader_for(provider: str, sent: Forwarded) -> ReplyReader | None:
 
 
 def _endpoint(api: str, method: str, path: str) -> Endpoint | None:
-    """The endpoint at a path below the version."""
+    """Return the endpoint at a path below the version."""
     route = path.rstrip("/")
     if method == "GET" and _MODEL.fullmatch(path):
         route = "/models"

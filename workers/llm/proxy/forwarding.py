@@ -212,7 +212,7 @@ class ForwardingProvider(Provider):
         return replace(partial.as_reply(self.name, request, stop, request_id), body=body)
 
     def _stop(self, reader: ReplyReader, is_complete: bool) -> Stop:
-        """Why a reply ended. An unknown reason is for the agent to judge, if the reply is complete."""
+        """Return why a reply ended. An unknown reason is for the agent to judge, if the reply is complete."""
         partial = reader.partial
         if partial.calls_tools or partial.finish_reason == _PAUSED:
             return Stop.TOOLS
@@ -233,7 +233,7 @@ class ForwardingProvider(Provider):
         return status_failure(self._server, response.status_code, response.headers, body, self._key)
 
     def _strike(self, text: str, asked: str) -> str:
-        """A part of a response without our secrets, unless the request holds the same word."""
+        """Return a part of a response without our secrets, unless the request holds the same word."""
         for spelling in spellings(self._key):
             if spelling in text and spelling not in asked:
                 text = text.replace(spelling, MARK)

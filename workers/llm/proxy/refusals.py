@@ -30,7 +30,7 @@ class ErrorAnswer:
 
 
 def is_final(error: AgentError) -> bool:
-    """Whether no request of the agent can succeed any more."""
+    """Return whether no request of the agent can succeed any more."""
     return not isinstance(error, CallFailed) or error.failure in (Failure.KEY, Failure.QUOTA)
 
 
@@ -40,7 +40,7 @@ def refusal_of(api: str, error: AgentError | Unavailable, redact: Redact) -> Err
     Args:
         api: the provider whose API it uses.
         error: why there is none.
-        redact: strikes out secrets.
+        redact: removes secrets.
     """
     # An agent that must pause ends, too: its task continues the conversation later.
     if isinstance(error, Paused) or (isinstance(error, AgentError) and is_final(error)):

@@ -15,7 +15,8 @@ _REFERENCES = ("previous_response_id", "conversation", "prompt", "cachedContent"
 
 
 def may_grow(document: Mapping[str, Any]) -> bool:
-    """Whether the server adds to the input of a request: the results of its own tools, or what it stores."""
+    """Return whether the server adds to the input of a request: the results of its own tools, or what it
+    stores."""
     return any(_server_tools(document)) or any(map(document.get, _REFERENCES))
 
 
@@ -37,7 +38,7 @@ def _server_tools(document: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _runs_in_client(tool: Mapping[str, Any]) -> bool:
-    """Whether a tool that can run on either side is set to run in the agent."""
+    """Return whether a tool that can run on either side is set to run in the agent."""
     match tool:
         case {"type": "tool_search", "execution": "client"} | {
             "type": "shell",

@@ -108,7 +108,8 @@ def noted(
     began: float,
     cause: str = "",
 ) -> tuple[BreakerState, None]:
-    """The state after the outcome of a call that `began` then; `failed`: of its service."""
+    """Return the state after the outcome of a call that started at `began`. `failed` means a failure of the
+    service."""
     state = state or BreakerState()
     if _is_late(state, began):
         return state, None
@@ -120,7 +121,7 @@ def noted(
 
 
 def given_back(state: BreakerState | None, began: float) -> BreakerState:
-    """The state after a call that `began` then was cancelled."""
+    """Return the state after a call that started at `began` was cancelled."""
     state = state or BreakerState()
     return state if _is_late(state, began) else msgspec.structs.replace(state, probe_until=0.0)
 

@@ -338,7 +338,7 @@ class MeteredProvider(Provider):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """One HTTP request.
+        """Make one HTTP request.
 
         Raises:
             Unavailable: the request must not be sent.

@@ -129,13 +129,13 @@ def renew(state: BudgetState | None, now: float, call_id: str) -> tuple[BudgetSt
 
 
 def shortened(worst: Amounts, spent: Amounts, budget: Budget) -> Amounts:
-    """The most that a call can cost if it ends when the budget's seconds do."""
+    """Return the most that a call can cost if it ends when the budget's seconds do."""
     left = cap_of(budget).ms - spent.ms
     return msgspec.structs.replace(worst, ms=left) if 0 < left < worst.ms else worst
 
 
 def confirm(state: BudgetState | None, now: float, call_id: str, epoch: str) -> tuple[BudgetState, bool]:
-    """Whether a call that is on the log by now may be made: the state that admitted it still holds."""
+    """Return whether a call that is on the log by now may be made: the state that admitted it still holds."""
     state = _seen(state, now)
     return state, not state.reading_until and state.epoch == epoch and call_id in state.held
 
@@ -184,7 +184,7 @@ def end_reading(
 
 
 def _seen(state: BudgetState | None, now: float) -> BudgetState:
-    """The state as it is at this time."""
+    """Return the state as of `now`."""
     if state is None or 0 < state.reading_until <= now:
         return LOST
     late = [hold.worst for hold in state.held.values() if hold.until <= now]

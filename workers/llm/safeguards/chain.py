@@ -171,8 +171,7 @@ class Chain:
     _breakers: dict[str, tuple[Cells[BreakerState], BreakerLimits]] = field(default_factory=dict, init=False)
 
     def around(self, role: Role, provider: Provider, attempts: int = ATTEMPTS) -> Provider:
-        """The provider of a role, with all that belongs around it. `attempts` is how many requests are made
-        for one call at most."""
+        """Wrap a role's provider in all safeguards. `attempts` limits the requests of one call."""
         server = server_of(role)
         limits, rates = breaker_limits(role), rates_of(role)
         price = price_of(role)
@@ -291,7 +290,7 @@ def concurrent_requests(role: Role) -> int:
 def shared_cells(
     redis: Redis, prefix: str, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS
 ) -> RedisCells[S]:
-    """The fleet's own `breaker`s, `line`s, `places` or `dialect`s."""
+    """Return the fleet-wide cells of one kind: `breaker`, `line`, `places` or `dialect`."""
     return RedisCells(redis, f"{prefix}:{what}", kind, keep_seconds)
 
 

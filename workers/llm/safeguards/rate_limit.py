@@ -98,7 +98,7 @@ def _next(due: float, now: float, cost: float) -> tuple[float, float]:
 def told(
     state: LineState | None, now: float, *, limited: bool, retry_after: float | None
 ) -> tuple[LineState, None]:
-    """The state after a call's outcome."""
+    """Return the state after a call's outcome."""
     state = state or LineState()
     if not limited:
         return msgspec.structs.replace(state, share=min(1.0, state.share + INCREASE)), None
@@ -112,7 +112,7 @@ def told(
 
 
 def settled(state: LineState | None, rates: Rates, reserved: int, used: int) -> LineState:
-    """The state once it is known how many tokens a call took."""
+    """Return the state once it is known how many tokens a call took."""
     state = state or LineState()
     back = 60.0 / (rates.tokens_per_minute * state.share) * (reserved - used)
     return msgspec.structs.replace(state, tokens_due=state.tokens_due - back)

@@ -43,7 +43,7 @@ class ReplyStore(Protocol):
     """Stores replies, and the leases on prompts. Every method may raise Unavailable."""
 
     async def get(self, prompt: str) -> Reply | None:
-        """The reply to a prompt, if it is kept."""
+        """Return the reply to a prompt, if it is kept."""
         ...
 
     async def put(self, prompt: str, reply: Reply) -> None:
@@ -107,7 +107,7 @@ class RedisReplies(ReplyStore):
 
 
 def _for_nothing(kept: Reply) -> Reply:
-    """A reply that was paid for when it was made."""
+    """Return a reply that was paid for when it was made."""
     return replace(kept, usage=msgspec.structs.replace(kept.usage, cost_usd=0.0), recorded=True)
 
 
@@ -153,7 +153,7 @@ class RecordedProvider(Provider):
         return reply
 
     async def _kept(self, prompt: str, request: Call) -> Reply | str:
-        """The reply, or the name under which this call holds the prompt."""
+        """Return the reply, or the name under which this call holds the prompt."""
         holder, outcome = uuid.uuid4().hex, "hit"
 
         async def read() -> Reply | str | None:

@@ -69,7 +69,7 @@ class RetryingProvider(Provider):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """The deadline is over all attempts and the pauses between them.
+        """Call with retries. The deadline covers all attempts and the pauses between them.
 
         Raises:
             ModelUnavailable: the model has no room for this fleet now: the task waits.

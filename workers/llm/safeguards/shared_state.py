@@ -62,7 +62,7 @@ class Cells(Protocol[S]):
         ...
 
     async def look(self, name: str) -> S | None:
-        """A value as it is now."""
+        """Return the current value of a cell."""
         ...
 
 

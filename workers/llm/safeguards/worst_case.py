@@ -63,7 +63,7 @@ def fitted(request: Call, price: Price | None, held: Amounts) -> Call:
 
 
 def covers(held: Amounts, cost: Amounts) -> bool:
-    """Whether a hold has the money and the tokens for a cost."""
+    """Return whether a hold has the money and the tokens for a cost."""
     return cost.nano_usd <= held.nano_usd and cost.tokens <= held.tokens
 
 

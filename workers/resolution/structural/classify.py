@@ -96,7 +96,7 @@ def values_of(syntax: Syntax, item: Item) -> list[Node]:
 
 
 def is_dependency(syntax: Syntax, item: Item) -> bool:
-    """Whether an item of a data file is a package's dependency, or a whole list of them."""
+    """Return whether an item of a data file is a package's dependency, or a whole list of them."""
     if not syntax.is_data or item.kind is not ItemKind.ENTRY or item.node is None:
         return False
     around = (item.node, *ancestors(item.node))

@@ -30,7 +30,7 @@ class StructuralMerge(NamedTuple):
 
 
 def is_supported(path: str) -> bool:
-    """Whether there are rules for a file of this name."""
+    """Return whether there are rules for a file of this name."""
     return (format_of(path) in SYNTAXES or path.lower().endswith(_DOCUMENTS)) and not is_lock_file(path)
 
 

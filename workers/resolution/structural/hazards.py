@@ -105,7 +105,7 @@ def _walk(syntax: Syntax, roots: Iterable[Node | None]) -> Iterator[Node]:
 
 
 def _is_label(node: Node) -> bool:
-    """Whether a node is the name of an attribute or a keyword, and so no variable."""
+    """Return whether a node is the name of an attribute or a keyword, and so no variable."""
     previous, parent = node.prev_sibling, node.parent
     return previous.type == "." if previous else bool(parent and parent.type == "keyword_argument")
 
@@ -124,7 +124,8 @@ def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes
 
 
 def _prepares_error(assignment: Node) -> bool:
-    """Whether the next statement raises the assigned value, as in `message = …; raise Error(message)`."""
+    """Return whether the next statement raises the assigned value, as in `message = …; raise
+    Error(message)`."""
     following = assignment.parent.next_named_sibling if assignment.parent else None
     return (
         following is not None

@@ -145,7 +145,7 @@ class TreeMerge:
         return self._merge_children(items, depth)
 
     def _suits_git(self, base: Item) -> bool:
-        """Whether git gets the first try. It would repeat an import or entry that both sides add."""
+        """Return whether git gets the first try. It would repeat an import or entry that both sides add."""
         is_set = (
             (self._syntax.is_data or base.kind is ItemKind.IMPORT) and base.node and not is_leaf(base.node)
         )

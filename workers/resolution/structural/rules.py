@@ -80,7 +80,8 @@ def rules_for(syntax: Syntax, base: ItemList, ours: Matching, theirs: Matching) 
 
 
 def _may_interact(syntax: Syntax, base: ItemList, one: _Edit, other: _Edit) -> bool:
-    """Whether both edits change code, and not all of it is known to be independent of its neighbours."""
+    """Return whether both edits change code, and not all of it is known to be independent of its
+    neighbours."""
     if any(edit.kinds <= {ItemKind.PROSE} for edit in (one, other)):
         return False
     added = [[] if edit.is_in_place else edit.hunk.items for edit in (one, other)]

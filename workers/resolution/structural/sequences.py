@@ -41,7 +41,7 @@ def combine(versions: Sequence[ItemList], ours: Matching, theirs: Matching) -> l
 
 
 def are_equal(one: Sequence[Item], other: Sequence[Item]) -> bool:
-    """Whether two runs of items have the same contents."""
+    """Return whether two runs of items have the same contents."""
     return [item.content for item in one] == [item.content for item in other]
 
 

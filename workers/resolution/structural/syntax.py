@@ -43,7 +43,7 @@ def parse(syntax: Syntax, source: bytes) -> Node | None:
 
 
 def is_leaf(node: Node) -> bool:
-    """Whether a node is a token or a literal, which no rule looks into."""
+    """Return whether a node is a token or a literal, which no rule looks into."""
     return node.parent is not None and (not node.child_count or bool(_LITERAL.search(node.type)))
 
 
@@ -108,7 +108,7 @@ def detach_moved_comments(versions: Sequence[ItemList]) -> list[ItemList]:
 
 
 def is_reformatted(syntax: Syntax, before: Item, after: Item) -> bool:
-    """Whether two texts differ at most in white space, trailing commas and the style of quotes."""
+    """Return whether two texts differ at most in white space, trailing commas and the style of quotes."""
     if before.text == after.text:
         return True
     if before.compact.translate(None, b",'\"") != after.compact.translate(None, b",'\""):

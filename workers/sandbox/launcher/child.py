@@ -141,6 +141,6 @@ def start(plan: LaunchPlan, command: list[str], ask_parent: Callable[[], None]) 
 
 
 def counts_processes_by_namespace(release: str) -> bool:
-    """True if RLIMIT_NPROC counts by user namespace in a kernel of this release (`6.1.0-18-amd64`)."""
+    """Return whether RLIMIT_NPROC counts by user namespace in a kernel of this release (`6.1.0-18-amd64`)."""
     numbers = release.split("-")[0].split(".")
     return tuple(int(number) for number in numbers[:2]) >= NPROC_PER_NAMESPACE

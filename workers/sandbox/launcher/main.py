@@ -141,7 +141,7 @@ def _join_groups(plan: LaunchPlan, child: int) -> set[str]:
 
 
 def _unset(plan: LaunchPlan, held: Collection[str]) -> list[str]:
-    """The limits that nothing holds: neither the kernel nor this process."""
+    """Return the limits that neither the kernel nor this process enforces."""
     unset = [] if plan.namespaces else ["files"]
     if not os.path.exists(f"/proc/self/task/{os.getpid()}/children"):  # CONFIG_PROC_CHILDREN
         unset += {"memory", "processes"} - set(held)

@@ -13,7 +13,7 @@ class ProcessUsage(NamedTuple):
 
 
 def descendants(pid: int) -> Iterator[int]:
-    """The ids of all processes below a process."""
+    """Yield the ids of all processes below a process."""
     waiting = [pid]
     while waiting:
         try:
@@ -36,7 +36,7 @@ def _read(path: str) -> str:
 
 
 def _kibibytes(text: str, *names: str) -> int:
-    """The sum of such lines as `RssAnon:  123 kB`."""
+    """Return the sum of such lines as `RssAnon: 123 kB`."""
     values = (text.partition(f"\n{name}:")[2].partition("kB")[0] for name in names)
     return sum(int(value) for value in values if value)
 

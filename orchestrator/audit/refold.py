@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.schemas.errors import Unavailable, Undecodable
 from codeconvoy.workers.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Wanted
-from codeconvoy.workers.engine.state_cache import Kept
+from codeconvoy.workers.engine.state_cache import StateCache
 from codeconvoy.workers.store.partition_state import LIVE, StateStore, Write
 from codeconvoy.workers.store.reads import in_parts
 
@@ -43,7 +43,7 @@ class Refold(Generic[S]):
         self._log, self._consumer, self._store, self._heard = log, consumer, store, heard
         self._at = TopicPartition(consumer.topic, partition)
         self._owner = f"refold/{uuid.uuid4().hex[:12]}"
-        self._states = Kept[S](STATES, STATE_BYTES, consumer.weigh)
+        self._states = StateCache[S](STATES, STATE_BYTES, consumer.weigh)
 
     async def up_to(self, end: int) -> None:
         """Fold all records below this offset.

@@ -257,7 +257,7 @@ def test_a_task_of_a_lost_partition_goes_on_unless_another_engine_has_that(
                 await until_true(lambda: work.running == {"gate-0"})
                 if is_taken:
                     await leases.take(0, "another")
-                await engine.lost([TopicPartition(place.source, 0)])
+                await engine._rebalances.lost([TopicPartition(place.source, 0)])
                 assert work.running == (set() if is_taken else {"gate-0"})
                 if not is_taken:
                     open_gates(work)

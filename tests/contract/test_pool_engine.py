@@ -105,8 +105,8 @@ def test_the_result_of_an_earlier_assignment_is_dropped(world: World) -> None:
             async with place.engine() as (engine, work, _):
                 await until_true(lambda: work.begun == ["stubborn-1"])
                 at = TopicPartition(place.source, 0)
-                await engine.lost([at])
-                await engine.assigned({at: None})
+                await engine._rebalances.lost([at])
+                await engine._rebalances.assigned({at: None})
                 # What was read before is read again by whoever owns the partition now.
                 engine._take_in([Record(place.source, 0, 0, "a", b"stubborn-1")])
                 await place.send("b/3")
@@ -140,8 +140,8 @@ def test_a_task_that_takes_its_time_to_end_is_waited_for(world: World) -> None:
             async with place.engine(replace(LIMITS, drain_seconds=0.05)) as (engine, work, _):
                 await until_true(lambda: work.begun == ["ends-1"])
                 at = TopicPartition(place.source, 0)
-                await engine.revoked([at])
-                await engine.lost([at])
+                await engine._rebalances.revoked([at])
+                await engine._rebalances.lost([at])
                 assert work.running == {"ends-1"}
                 work.gates["the end"].set()
                 await until_true(lambda: work.ended == ["ends-1"])

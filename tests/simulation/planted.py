@@ -7,19 +7,38 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
+from unittest.mock import patch
 
 from codeconvoy.schemas.errors import Unavailable, Undecodable
 from codeconvoy.workers.bus.protocol import Committed, Outgoing, Producer, Record, TopicPartition
+from codeconvoy.workers.engine import fold_engine, pool_engine
 from codeconvoy.workers.engine.crash_counts import At, Attempt, Attempts
 from codeconvoy.workers.engine.done_offsets import Offsets, encode
 from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.engine.lanes import Job, Lane, Lanes
+from codeconvoy.workers.engine.fold_states import FoldStates
+from codeconvoy.workers.engine.lanes import Delivery, Lane, Lanes
 from codeconvoy.workers.engine.pool_engine import PoolEngine
+from codeconvoy.workers.engine.pool_rebalances import PoolRebalances
+from codeconvoy.workers.engine.pool_tasks import PoolTasks
 from tests.simulation.engine_world import WENT_ON
 from tests.simulation.world import NEVER, Engines
 from tests.support.fakes.engine_stores import NoLeases
 
 Offers = Mapping[TopicPartition, Committed | None]
+
+
+def built_with(part: type) -> type:
+    """The engine that is built with this subclass of one of its parts."""
+    (replaced,) = part.__bases__
+    module, engine = (fold_engine, FoldEngine) if replaced is FoldStates else (pool_engine, PoolEngine)
+
+    class Planted(engine):
+        def __init__(self, *args: Any, **kwargs: Any) -> None:
+            with patch.object(module, replaced.__name__, part):
+                super().__init__(*args, **kwargs)
+
+    return Planted
+
 
 # The fold engine ----------------------------------------------------------------------------------
 
@@ -56,10 +75,11 @@ class LostOutputs(FoldEngine[Any]):
         await super()._write(held, batches)
 
 
-class BlindLoad(FoldEngine[Any]):
+@built_with
+class BlindLoad(FoldStates[Any]):
     """Takes a state that it loads for its own, whosever it is, and though all else was lost."""
 
-    async def _read(self, partition: Any, fields: Sequence[str]) -> Sequence[bytes | None]:
+    async def read(self, partition: Any, fields: Sequence[str]) -> Sequence[bytes | None]:
         return (await self._store.load(partition.at.partition, fields)).fields
 
 
@@ -68,19 +88,20 @@ class BlindWrite(FoldEngine[Any]):
 
     async def _write(self, producer: Producer, batches: Mapping[int, Any]) -> None:
         for number in batches:
-            position = await self._store.take(number, self._owner)
+            position = await self._states._store.take(number, self._states._owner)
             self._partitions[number].position = position
         await super()._write(producer, batches)
 
 
-class NeverLooks(FoldEngine[Any]):
+@built_with
+class NeverLooks(FoldStates[Any]):
     """Does not notice that the state of an idle partition is gone."""
 
-    async def _check_state(self, partition: Any) -> None:
+    async def _check(self, partition: Any) -> None:
         """Nothing."""
 
-    async def _read(self, partition: Any, fields: Sequence[str]) -> Sequence[bytes | None]:
-        return await super()._read(partition, fields) if fields else ()
+    async def read(self, partition: Any, fields: Sequence[str]) -> Sequence[bytes | None]:
+        return await super().read(partition, fields) if fields else ()
 
 
 class LostWaits(FoldEngine[Any]):
@@ -106,8 +127,14 @@ class NoTombstone(PoolEngine):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **{**kwargs, "leases": NoLeases()})
+        self._rebalances.__class__ = ForgetfulRebalances
 
-    async def _leave(self, partitions: Sequence[int], seconds: float | None) -> None:
+
+class ForgetfulRebalances(PoolRebalances):
+    async def cancel_all(self) -> None:
+        """Nothing."""
+
+    async def _cancel_unleased(self, partitions: Sequence[int]) -> None:
         self._lanes.clear(partitions)
         for lane in list(self._lanes.in_flight(partitions)):
             if lane.task is not None:
@@ -124,7 +151,8 @@ class LeasesIgnored(PoolEngine):
         super()._start_freed()
 
 
-class GapCommitted(PoolEngine):
+@built_with
+class GapCommitted(PoolRebalances):
     """Commits over a task that is not done."""
 
     async def assigned(self, committed: Offers) -> Mapping[TopicPartition, int]:
@@ -143,7 +171,8 @@ class GapOffsets(Offsets):
         return Committed(base, encode(base, set()))
 
 
-class MapForgotten(PoolEngine):
+@built_with
+class MapForgotten(PoolRebalances):
     """Does again what was done out of order."""
 
     async def assigned(self, committed: Offers) -> Mapping[TopicPartition, int]:
@@ -152,13 +181,14 @@ class MapForgotten(PoolEngine):
         )
 
 
-class CommitFirst(PoolEngine):
+@built_with
+class CommitFirst(PoolTasks):
     """Commits the offset, and then writes the outputs."""
 
-    async def _write(self, job: Job, outputs: Sequence[Outgoing]) -> None:
-        self._committer.done(job)
-        await self._committer.commit(self._consumer)
-        await super()._write(job, outputs)
+    async def _write(self, delivery: Delivery, outputs: Sequence[Outgoing]) -> None:
+        self._committer.done(delivery)
+        await self._committer.commit()
+        await super()._write(delivery, outputs)
 
 
 class RetryHoldsSlot(PoolEngine):
@@ -188,16 +218,17 @@ class NoOrder(PoolEngine):
 
 
 class HastyLanes(Lanes):
-    def add(self, job: Job) -> None:
-        partition, offset = job.at
-        lane = self._lanes[partition, f"{job.record.key}/{offset}"] = Lane((partition, f"/{offset}"))
-        lane.waiting.append(job)
+    def add(self, delivery: Delivery) -> None:
+        partition, offset = delivery.at
+        lane = self._lanes[partition, f"{delivery.record.key}/{offset}"] = Lane((partition, f"/{offset}"))
+        lane.waiting.append(delivery)
         self.waiting += 1
-        self.bytes += len(job.record.value)
+        self.bytes += len(delivery.record.value)
         self._queue(lane)
 
 
-class CallsAgain(PoolEngine):
+@built_with
+class CallsAgain(PoolTasks):
     """Does a task again when its outputs could not be written."""
 
     def _try_later(self, lane: Lane, why: Exception) -> None:
@@ -206,11 +237,12 @@ class CallsAgain(PoolEngine):
         super()._try_later(lane, why)
 
 
-class PoolSkipsUnknown(PoolEngine):
+@built_with
+class PoolSkipsUnknown(PoolTasks):
     """Goes on over a record that a later version may be able to read."""
 
-    def _stop(self, job: Job, undecodable: Undecodable) -> Sequence[Job]:
-        self._committer.done(job)
+    def _stop_partition(self, delivery: Delivery, undecodable: Undecodable) -> Sequence[Delivery]:
+        self._committer.done(delivery)
         return ()
 
 
@@ -219,7 +251,7 @@ class NotCounted(PoolEngine):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._starter._attempts = Uncounted(self._attempts)
+        self._starter._attempts = Uncounted(self._starter._attempts)
 
 
 @dataclass
@@ -243,7 +275,7 @@ class BystandersCount(PoolEngine):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._starter._attempts = AlwaysAlone(self._attempts)
+        self._starter._attempts = AlwaysAlone(self._starter._attempts)
 
 
 @dataclass

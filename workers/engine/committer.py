@@ -6,12 +6,12 @@ commits them; after a crash the tasks are begun again, and find that they are do
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from codeconvoy.schemas.errors import Fenced, Unavailable
-from codeconvoy.workers.bus.protocol import Consumer
+from codeconvoy.workers.bus.protocol import Committed, TopicPartition
 from codeconvoy.workers.engine.crash_counts import At, Attempts
-from codeconvoy.workers.engine.lanes import Assignment, Job
+from codeconvoy.workers.engine.lanes import Assignment, Delivery
 
 logger = logging.getLogger(__name__)
 
@@ -19,7 +19,14 @@ logger = logging.getLogger(__name__)
 class Committer:
     """Offsets that are not committed yet, and notes of starts that are over."""
 
-    def __init__(self, assigned: Mapping[int, Assignment], attempts: Attempts, beat_seconds: float) -> None:
+    def __init__(
+        self,
+        assigned: Mapping[int, Assignment],
+        attempts: Attempts,
+        beat_seconds: float,
+        commit: Callable[[Mapping[TopicPartition, Committed]], Awaitable[None]],
+    ) -> None:
+        self._commit = commit
         self._assigned, self._attempts, self._beat = assigned, attempts, beat_seconds
         self._moved: set[int] = set()
         """Partitions whose offsets have moved."""
@@ -28,26 +35,26 @@ class Committer:
         self._turn = asyncio.Lock()
         self._is_refused = False
 
-    def done(self, job: Job) -> None:
+    def done(self, delivery: Delivery) -> None:
         """A task's outputs are on the log."""
-        job.assignment.offsets.finish([job.record.offset])
-        self._ended.append(job.at)
-        self.touch(job.record.partition)
+        delivery.assignment.offsets.finish([delivery.record.offset])
+        self._ended.append(delivery.at)
+        self.touch(delivery.record.partition)
 
     def touch(self, partition: int) -> None:
         """The offsets of a partition have moved."""
         self._moved.add(partition)
         self._something.set()
 
-    async def run(self, consumer: Consumer) -> None:
+    async def run(self) -> None:
         """Commit what has come, at most once a beat, until cancelled."""
         while True:
             await self._something.wait()
             self._something.clear()
-            await self.commit(consumer)
+            await self.commit()
             await asyncio.sleep(self._beat)
 
-    async def commit(self, consumer: Consumer) -> None:
+    async def commit(self) -> None:
         """Commit what has come.
 
         Raises:
@@ -59,7 +66,7 @@ class Committer:
             owned = [self._assigned[number] for number in moved]
             try:
                 if owned:
-                    await consumer.commit({one.at: one.offsets.point() for one in owned})
+                    await self._commit({one.at: one.offsets.point() for one in owned})
                     self._is_refused = False
             except (Fenced, Unavailable) as refused:
                 if not self._is_refused:  # it is tried each beat

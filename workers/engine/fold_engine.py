@@ -7,41 +7,31 @@ Projector, detector and orchestrator are this loop around a pure step. For each 
     3. write the outputs, and wait until all are acknowledged
     4. store the states and the next offset M in Redis, in one request; each partition's as a whole
 
-Whoever crashes before step 4 has stored nothing, so the batch is folded again from the same states. That
+After a crash before step 4 nothing is stored, so the batch is folded again from the same states. That
 gives the same outputs, with the same ids, and readers drop repeated ones. A process that was replaced and
 does not know it repeats what its successor writes; its states are refused.
 
-Once a second M is committed to the consumer group as N. If Redis is lost, everything is folded anew, up to N
-without outputs.
+Once a second M is committed to the consumer group as N. If Redis is lost, everything is folded again, up to N
+without outputs. `fold_states` loads and stores the states.
 """
 
 import asyncio
-import logging
-import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
-from functools import partial
 from typing import Generic, TypeVar
 
-import msgspec
-
-from codeconvoy.schemas.errors import Fenced, PartitionLost, TornState, Unavailable, Undecodable
+from codeconvoy.schemas.errors import Fenced, PartitionLost, Unavailable, Undecodable
 from codeconvoy.workers.bus.protocol import Committed, Consumer, Outgoing, Producer, Record, TopicPartition
 from codeconvoy.workers.bus.tracing import carried, context_in
 from codeconvoy.workers.engine.context import EngineContext
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits, Observer, Wanted
-from codeconvoy.workers.engine.fold_partition import LAST, Batch, Partition
-from codeconvoy.workers.engine.recent_outputs import RecentOutputs
-from codeconvoy.workers.engine.start_offsets import readable, watermarks
-from codeconvoy.workers.engine.state_cache import Kept
+from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits, Observer
+from codeconvoy.workers.engine.fold_partition import Batch, Partition
+from codeconvoy.workers.engine.fold_states import FoldStates
 from codeconvoy.workers.engine.stopped_partitions import Stops
 from codeconvoy.workers.engine.wakeup import woken_by
-from codeconvoy.workers.store.partition_state import LIVE, StateStore, Write
-from codeconvoy.workers.store.reads import in_parts
+from codeconvoy.workers.store.partition_state import StateStore
 
 S = TypeVar("S")
-
-logger = logging.getLogger(__name__)
 
 
 class FoldEngine(Generic[S]):
@@ -58,14 +48,12 @@ class FoldEngine(Generic[S]):
     ) -> None:
         """`before_write` is given the outputs of each batch, and may create their topics."""
         self._before_write = before_write
-        self._what, self._context, self._store = consumer, context, store
-        self._limits, self._observer = limits or FoldLimits(), observer
+        self._declared, self._context, self._limits = consumer, context, limits or FoldLimits()
         self._metrics, self._now = context.metrics, context.now
         self._commit_seconds = context.metrics.commit_seconds
         self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
-        self._owner = f"{context.instance}/{uuid.uuid4().hex[:12]}"
-        self._partitions: dict[int, Partition] = {}
-        self._states = Kept[S](self._limits.states, self._limits.state_bytes, consumer.weigh)
+        self._states = FoldStates(consumer, context, store, self._limits, observer)
+        self._partitions = self._states.partitions
         self._consumer: Consumer
         self._tick_at = self._active_at = 0.0
         self._disconnects = 0
@@ -75,12 +63,12 @@ class FoldEngine(Generic[S]):
         """Turn until told to stop. Leaves the group at the end, whatever happened.
 
         Raises:
-            BusError, Unavailable: the process must start anew: a service is away, or a state is lost.
+            BusError, Unavailable: a service is unavailable, or a state is lost. Restart the engine.
         """
         context = self._context
         producer = context.bus.producer(f"{context.group}.{context.instance}")
         consumer = self._consumer = context.bus.consumer(
-            context.group, [self._what.topic], self, context.instance
+            context.group, [self._declared.topic], self, context.instance
         )
         try:
             with woken_by(stop, consumer):
@@ -88,7 +76,7 @@ class FoldEngine(Generic[S]):
             await self._commit(consumer)
         finally:
             for number in self._partitions:
-                self._forget(number)
+                self._states.forget(number)
             await consumer.close()
             await producer.close()
 
@@ -115,7 +103,7 @@ class FoldEngine(Generic[S]):
                 await asyncio.sleep(max(0.0, min(limits.rest * took, limits.beat_seconds - took)))
 
     def _poll_seconds(self, now: float) -> float:
-        """How long the next poll may wait for a record."""
+        """Return how long the next poll may wait for a record."""
         limits = self._limits
         is_waiting = self._stops or any(partition.due for partition in self._partitions.values())
         if is_waiting or now - self._active_at < limits.idle_seconds:
@@ -127,50 +115,25 @@ class FoldEngine(Generic[S]):
     async def assigned(
         self, committed: Mapping[TopicPartition, Committed | None]
     ) -> Mapping[TopicPartition, int]:
-        """Take the partitions at M; what lies between M and N is folded without outputs."""
-        starts = {at: await self._store.take(at.partition, self._owner) for at in committed}
-        limits = await watermarks(self._context.bus, committed)  # later: the last owner might be ahead
-        for at, offsets in committed.items():
-            position, (_, end) = starts[at], limits[at]
-            if position > end:
-                logger.warning(
-                    "%s/%s: the broker has lost offsets %s to %s", at.topic, at.partition, end, position
-                )
-                # The state holds what is on no log any more: it is folded anew.
-                await self._store.discard(at.partition, self._owner)
-                starts[at] = position = await self._store.take(at.partition, self._owner)
-            live_from = max(min(offsets.offset, end) if offsets else 0, position)
-            partition = Partition(at, position, live_from, RecentOutputs(self._limits.resend_seconds))
-            async for name, value in self._store.scan(at.partition, "!"):
-                partition.take_over(name, value)
-            if partition.last is not None and partition.last[0] >= limits[at][0]:
-                starts[at] = partition.last[0]  # read again, to see that it is still the same
-            self._forget(at.partition)
-            self._partitions[at.partition] = partition
-            logger.info("assigned %s/%s from %s, live at %s", at.topic, at.partition, position, live_from)
+        """Take the partitions at M. The records between M and N are folded without outputs."""
+        starts = await self._states.take(committed)
         self._metrics.rebalances.inc()
         # Readers wait for the tick that marks these partitions as live.
         self._tick_at = self._active_at = asyncio.get_running_loop().time()
         self._consumer.wakeup()
-        return readable(starts, limits)
+        return starts
 
     async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
-        """Each turn stores what it has folded, so there is nothing left to store."""
+        """Drop the partitions. Each turn has stored its states, so nothing is left to store."""
         for at in partitions:
-            self._forget(at.partition)
+            self._states.forget(at.partition)
             self._partitions.pop(at.partition, None)
             self._stops.forget(at)
         self._metrics.rebalances.inc()
 
     async def lost(self, partitions: Sequence[TopicPartition]) -> None:
-        """The same."""
+        """Drop the partitions, as after a revocation."""
         await self.revoked(partitions)
-
-    def _forget(self, number: int) -> None:
-        """Keep nothing in memory of a partition's states."""
-        self._states.forget(number)
-        if self._observer is not None:
-            self._observer.revoked(number)
 
     # Step 2: fold -----------------------------------------------------------------------------
 
@@ -185,7 +148,7 @@ class FoldEngine(Generic[S]):
                 mine.setdefault(record.partition, []).append(record)
             elif partition.is_replaced(record):
                 # The broker had lost the last records, and has new ones at their offsets by now.
-                await self._store.discard(record.partition, self._owner)
+                await self._states.discard(record.partition)
                 raise PartitionLost(
                     f"{partition.at}: offset {record.offset} holds another record than before"
                 )
@@ -193,7 +156,9 @@ class FoldEngine(Generic[S]):
         for number, some in mine.items():
             for record in some:
                 wanted[number].setdefault(record.key, []).append(record)
-        await asyncio.gather(*(self._load(self._partitions[number], keys) for number, keys in wanted.items()))
+        await asyncio.gather(
+            *(self._states.load(self._partitions[number], keys) for number, keys in wanted.items())
+        )
         batches = {number: self._fold_partition(self._partitions[number], mine[number]) for number in mine}
         return {
             number: batch
@@ -225,56 +190,33 @@ class FoldEngine(Generic[S]):
 
     def _step(self, partition: Partition, batch: Batch[S], record: Record) -> None:
         key, now = record.key, self._now()
-        before = batch.states[key] if key in batch.states else self._states[partition.at.partition, key]
+        before = batch.states[key] if key in batch.states else self._states.loaded(partition, key)
         is_live = record.offset >= partition.live_from
         resend = 1000 * self._limits.resend_seconds
         is_recent = resend > 0 and record.timestamp > now - resend
         if (is_live or is_recent) and record.headers:
             # What is written because of a record belongs to the record's trace.
             with self._context.tracing.within(record.headers):
-                state, outputs = self._what.step(before, record, now)
+                state, outputs = self._declared.step(before, record, now)
             outputs = carried(outputs, context_in(record.headers))
         else:
-            state, outputs = self._what.step(before, record, now)
+            state, outputs = self._declared.step(before, record, now)
         batch.before.setdefault(key, before)
         batch.states[key] = state
         batch.records += 1
-        if key in partition.reported and self._what.wait(state) != partition.reported[key][0]:
+        if key in partition.reported and self._declared.wait(state) != partition.reported[key][0]:
             del partition.reported[key]  # its fact has come back: the next wait may be until the same time
         if is_live:
             batch.outputs.extend(outputs)
         elif is_recent:
             batch.again.extend(outputs)
 
-    async def _load(self, partition: Partition, records: Mapping[str, Sequence[Record]]) -> None:
-        """Have in memory what these records need, by key."""
-        number = partition.at.partition
-        wanted = {key: Wanted(self._states.get((number, key)), some) for key, some in records.items()}
-        try:
-            states = await self._what.load(wanted, in_parts(partial(self._read, partition)))
-        except (TornState, msgspec.DecodeError) as damage:
-            # The log has it all: what is stored is given up, and folded anew from there.
-            await self._store.discard(number, self._owner)
-            raise PartitionLost(f"partition {number}: {damage}") from damage
-        for key, state in states.items():
-            self._states[number, key] = state
-
-    async def _read(self, partition: Partition, fields: Sequence[str]) -> Sequence[bytes | None]:
-        """Read stored fields, and see that they are this process's own."""
-        loaded = await self._store.load(partition.at.partition, fields)
-        if (loaded.offset, loaded.owner) != (partition.position, self._owner):
-            raise PartitionLost(
-                f"{partition.at}: the state is at {loaded.offset} of {loaded.owner!r}, "
-                f"this process is at {partition.position}"
-            )
-        return loaded.fields
-
     def _report_wait(self, partition: Partition, key: str, state: S, batch: Batch[S]) -> None:
         """Report a wait that has run out; the fact counts when it is folded."""
-        when, now = self._what.wait(state), self._now()
+        when, now = self._declared.wait(state), self._now()
         if when is not None and when <= now and self._is_unreported(partition, key, when):
             partition.reported[key] = when, asyncio.get_running_loop().time()
-            batch.outputs.extend(self._what.due(key, state, now))
+            batch.outputs.extend(self._declared.due(key, state, now))
 
     def _is_unreported(self, partition: Partition, key: str, when: int) -> bool:
         since = asyncio.get_running_loop().time() - self._limits.report_again_seconds
@@ -288,39 +230,7 @@ class FoldEngine(Generic[S]):
             if self._before_write is not None:
                 await self._before_write(outputs)
             await producer.write(outputs)
-        writes = [
-            Write(number, self._partitions[number].position, batch.position, self._changes(number, batch))
-            for number, batch in batches.items()
-        ]
-        if writes:
-            await self._store.commit(self._owner, writes)
-        changed: dict[int, dict[str, tuple[S | None, S]]] = {}
-        for number, batch in batches.items():
-            partition = self._partitions[number]
-            if partition.position >= partition.live_from:
-                changed[number] = {key: (batch.before[key], state) for key, state in batch.states.items()}
-            partition.position = batch.position
-            partition.is_marked = batch.position >= partition.live_from
-            for key, state in batch.states.items():
-                self._states[number, key] = state
-            self._metrics.records.inc(batch.records)
-        self._states.shrink()
-        if self._observer is not None and changed:
-            await self._observer.stored(changed)
-
-    def _changes(self, number: int, batch: Batch[S]) -> Mapping[str, bytes | None]:
-        """The stored fields that a batch changes."""
-        partition = self._partitions[number]
-        changes: dict[str, bytes | None] = {}
-        for key, state in batch.states.items():
-            changes.update(self._what.dump(key, batch.before[key], state))
-            changes.update(partition.note_wait(key, self._what.wait(state)))
-        if batch.position >= partition.live_from and not partition.is_marked:
-            changes[LIVE] = b"1"
-        if batch.last is not None:
-            changes[LAST] = f"{batch.last.offset}:{batch.last.timestamp}".encode()
-        changes.update(partition.recent.add(batch.outputs, self._now()))
-        return changes
+        await self._states.store(batches)
 
     async def _commit(self, consumer: Consumer) -> None:
         """Commit N. If that fails, the next one does it."""
@@ -333,10 +243,8 @@ class FoldEngine(Generic[S]):
     # Once a second ----------------------------------------------------------------------------
 
     async def _tick(self, consumer: Consumer, batches: dict[int, Batch[S]]) -> None:
-        """See to what no record brings about."""
-        await asyncio.gather(
-            *(self._check_state(one) for number, one in self._partitions.items() if number not in batches)
-        )
+        """Do the work that no record triggers: checks, expired waits, repeated outputs and the commit."""
+        await self._states.check_idle(batches)
         is_reconnected = consumer.disconnects != self._disconnects
         self._disconnects = consumer.disconnects
         positions = await consumer.positions()
@@ -350,7 +258,7 @@ class FoldEngine(Generic[S]):
             if partition.position >= partition.live_from:
                 await self._report_waits(partition, batch)
                 await self._send_again(partition, batch)
-                await self._show_waiting(partition)
+                await self._states.show_waiting(partition)
             # Readers can't tell an empty log from a state that was lost, unless this is marked.
             is_new = batch.position >= partition.live_from and not partition.is_marked
             if is_new or batch.outputs or batch.again or batch.position > partition.position:
@@ -358,46 +266,26 @@ class FoldEngine(Generic[S]):
         await self._commit(consumer)
         self._metrics.lag.set(sum((await consumer.lag()).values()))
 
-    async def _check_state(self, partition: Partition) -> None:
-        """See that the state of an idle partition is still there: nobody else would notice that it was lost,
-        and readers would wait for ever."""
-        (mark,) = await self._read(partition, (LIVE,))
-        if partition.is_marked and mark is None:  # it came back from a snapshot of an earlier moment
-            raise PartitionLost(f"{partition.at}: its state is not live any more")
-
     async def _report_waits(self, partition: Partition, batch: Batch[S]) -> None:
         """Report waits that have run out, of states that no record of this turn was about."""
-        now, number = self._now(), partition.at.partition
+        now = self._now()
         late = [
             key
             for key, when in partition.due.items()
             if when <= now and key not in batch.states and self._is_unreported(partition, key, when)
         ]
         if late:
-            await self._load(partition, dict.fromkeys(late, ()))
+            await self._states.load(partition, dict.fromkeys(late, ()))
         for key in late:
-            self._report_wait(partition, key, self._states[number, key], batch)
+            self._report_wait(partition, key, self._states.loaded(partition, key), batch)
 
     async def _send_again(self, partition: Partition, batch: Batch[S]) -> None:
         """Write the outputs of the last minute again: those of the last owner after an assignment, all if a
         broker was lost. It may have lost what it had acknowledged, and nobody asks again for an event."""
         if partition.resend:
             fields, partition.resend = partition.resend, ()
-            stored = await self._read(partition, fields)
+            stored = await self._states.read(partition, fields)
             batch.again += partition.recent.outputs(stored, self._now())
-
-    async def _show_waiting(self, partition: Partition) -> None:
-        """Give the observer the states that were waiting when the partition went live, some at a time. It
-        would not know of them before something happens to them."""
-        if self._observer is None:
-            return
-        if partition.unobserved is None:
-            partition.unobserved = tuple(partition.due)
-        number, count = partition.at.partition, self._limits.observed_at_once
-        keys, partition.unobserved = partition.unobserved[:count], partition.unobserved[count:]
-        if keys:
-            await self._load(partition, dict.fromkeys(keys, ()))
-            await self._observer.stored({number: {key: (None, self._states[number, key]) for key in keys}})
 
     async def _try_skip(self, consumer: Consumer, batches: dict[int, Batch[S]]) -> None:
         """Go on behind a record that an operator has skipped for all replicas, on the log."""

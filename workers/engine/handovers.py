@@ -18,7 +18,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.engine.crash_counts import At
 from codeconvoy.workers.engine.handler import PoolLimits
-from codeconvoy.workers.engine.lanes import Assignment, Job, Lane
+from codeconvoy.workers.engine.lanes import Assignment, Delivery, Lane
 from codeconvoy.workers.engine.leases import RELEASED, Lease, Leases
 
 logger = logging.getLogger(__name__)
@@ -30,7 +30,7 @@ class _Claim:
 
     partition: int
     holder: str
-    tasks: dict[str, tuple[Job, "asyncio.Task[None]"]]
+    tasks: dict[str, tuple[Delivery, "asyncio.Task[None]"]]
     """By key, until that is released."""
     is_granted: bool = False
 
@@ -53,7 +53,7 @@ class HeldLeases:
         self._changed = asyncio.Event()
 
     async def claim(self, lanes: Sequence[Lane], *, is_lost: bool = False) -> None:
-        """Lease the keys of these running lanes, trying for `drain_seconds`. Set `is_leased` of their jobs.
+        """Lease the keys of these running lanes, trying for `drain_seconds`. Mark them `is_leased`.
 
         If the partitions are lost already, their new owner may have started the tasks. Then none is leased.
         """
@@ -86,8 +86,8 @@ class HeldLeases:
                 break
             except Unavailable:
                 await asyncio.sleep(self._limits.renew_seconds)
-        for job, _ in claim.tasks.values():
-            job.is_leased = claim.is_granted
+        for delivery, _ in claim.tasks.values():
+            delivery.is_leased = claim.is_granted
 
     async def run(self) -> None:
         """Renew the leases of running tasks, and release those of ended ones, until cancelled."""
@@ -111,18 +111,20 @@ class HeldLeases:
         self._claims = [claim for claim in self._claims if claim.tasks]
 
     async def _release_ended(self, claim: _Claim) -> None:
-        if ended := {key: job for key, (job, task) in claim.tasks.items() if task.done()}:
-            await self._strike_out([job.at for job in ended.values() if job.is_leased])
+        if ended := {key: delivery for key, (delivery, task) in claim.tasks.items() if task.done()}:
+            await self._strike_out([delivery.at for delivery in ended.values() if delivery.is_leased])
             await self._leases.release(claim.partition, claim.holder, list(ended))
             for key in ended:
                 del claim.tasks[key]
 
     async def _renew(self, claim: _Claim) -> None:
         for key in await self._leases.renew(claim.partition, claim.holder, list(claim.tasks)):
-            job, task = claim.tasks.pop(key)
-            job.is_leased = False
+            delivery, task = claim.tasks.pop(key)
+            delivery.is_leased = False
             if not (task.done() or task.cancelling()):
-                logger.warning("stopping the task at partition %s, offset %s: its lease has expired", *job.at)
+                logger.warning(
+                    "stopping the task at partition %s, offset %s: its lease has expired", *delivery.at
+                )
                 task.cancel()
 
 

@@ -9,7 +9,7 @@ worker has leased is not ready until that is released.
 import asyncio
 import heapq
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.topics import PRIORITY_HEADER
@@ -41,7 +41,7 @@ class Assignment:
 
 
 @dataclass(slots=True, eq=False)
-class Job:
+class Delivery:
     """One record in hand."""
 
     record: Record
@@ -74,11 +74,16 @@ class Lane:
     """One key: its waiting tasks, and the one in flight."""
 
     key: Key
-    waiting: deque[Job] = field(default_factory=deque)
-    running: Job | None = None
+    waiting: deque[Delivery] = field(default_factory=deque)
+    running: Delivery | None = None
     task: "asyncio.Task[None] | None" = None
     blocked_until: float | None = None
     is_queued: bool = False
+
+
+def tasks_of(lanes: Iterable[Lane]) -> list["asyncio.Task[None]"]:
+    """Return the asyncio tasks of those lanes that have one."""
+    return [lane.task for lane in lanes if lane.task is not None]
 
 
 class _Turns:
@@ -96,7 +101,7 @@ class _Turns:
 
     def append(self, lane: Lane, *, is_first: bool = False) -> None:
         """Put a lane in line: at the end, or before the equal lanes of its partition."""
-        priority = self._priorities[lane] = max(job.priority for job in lane.waiting)
+        priority = self._priorities[lane] = max(delivery.priority for delivery in lane.waiting)
         line = self._lines.setdefault(priority, {}).setdefault(lane.key[0], deque())
         line.insert(0 if is_first else len(line), lane)
 
@@ -146,16 +151,16 @@ class Lanes:
         self.blocked = 0
         """Keys that wait for a retry."""
 
-    def add(self, job: Job) -> None:
+    def add(self, delivery: Delivery) -> None:
         """Queue a task under its key."""
-        key = job.record.partition, job.record.key
+        key = delivery.record.partition, delivery.record.key
         lane = self._lanes.get(key)
         if lane is None:
             lane = self._lanes[key] = Lane(key)
-        lane.waiting.append(job)
-        self._ready.promote(lane, job.priority)
+        lane.waiting.append(delivery)
+        self._ready.promote(lane, delivery.priority)
         self.waiting += 1
-        self.bytes += len(job.record.value)
+        self.bytes += len(delivery.record.value)
         self._queue(lane)
 
     def next(self) -> Lane | None:
@@ -188,18 +193,18 @@ class Lanes:
 
     def suspect(self, lane: Lane, attempt: Attempt) -> None:
         """The task that was just begun turns out to be a suspect: it goes back, to be begun alone."""
-        job = self._release(lane)
-        job.attempt = attempt
-        self._put_back(lane, job)
+        delivery = self._release(lane)
+        delivery.attempt = attempt
+        self._put_back(lane, delivery)
 
     def again(self, lane: Lane, until: float) -> None:
         """The lane's task is to be tried again at this time."""
-        job = self._release(lane)
+        delivery = self._release(lane)
         lane.blocked_until = until
         self.blocked += 1
         self._pushed += 1
         heapq.heappush(self._blocked, (until, self._pushed, lane))
-        self._put_back(lane, job)
+        self._put_back(lane, delivery)
 
     def unblock(self, now: float) -> None:
         """Let the keys go on whose time has come."""
@@ -219,22 +224,24 @@ class Lanes:
         """When the next key goes on."""
         return self._blocked[0][0] if self._blocked else None
 
-    def clear(self, partitions: Collection[int]) -> list[Job]:
+    def clear(self, partitions: Collection[int]) -> list[Delivery]:
         """Forget, and return, the waiting tasks of these partitions. What runs stays."""
-        return self._clear(partitions, lambda job: False)
+        return self._clear(partitions, lambda delivery: False)
 
-    def clear_above(self, partition: int, offset: int) -> list[Job]:
+    def clear_above(self, partition: int, offset: int) -> list[Delivery]:
         """Forget, and return, the waiting tasks of a partition above an offset. What runs stays, and so
         does a task whose outputs are still to be written: its work is done."""
-        return self._clear([partition], lambda job: job.record.offset <= offset or job.outputs is not None)
+        return self._clear(
+            [partition], lambda delivery: delivery.record.offset <= offset or delivery.outputs is not None
+        )
 
-    def _clear(self, partitions: Collection[int], stays: Callable[[Job], bool]) -> list[Job]:
-        cleared: list[Job] = []
+    def _clear(self, partitions: Collection[int], stays: Callable[[Delivery], bool]) -> list[Delivery]:
+        cleared: list[Delivery] = []
         for lane in [lane for lane in self._lanes.values() if lane.key[0] in partitions]:
-            stay = deque(job for job in lane.waiting if stays(job))
-            gone = [job for job in lane.waiting if not stays(job)]
+            stay = deque(delivery for delivery in lane.waiting if stays(delivery))
+            gone = [delivery for delivery in lane.waiting if not stays(delivery)]
             cleared += gone
-            self.bytes -= sum(len(job.record.value) for job in gone)
+            self.bytes -= sum(len(delivery.record.value) for delivery in gone)
             self.waiting -= len(lane.waiting) - len(stay)
             lane.waiting = stay
             if not stay:
@@ -261,18 +268,18 @@ class Lanes:
         self._is_alone = lane.running.attempt.is_suspect
         return lane
 
-    def _release(self, lane: Lane) -> Job:
-        job, lane.running, lane.task = lane.running, None, None
-        assert job is not None, "only a running lane is released"
+    def _release(self, lane: Lane) -> Delivery:
+        delivery, lane.running, lane.task = lane.running, None, None
+        assert delivery is not None, "only a running lane is released"
         self.running -= 1
-        self.bytes -= len(job.record.value)
-        self._is_alone = self._is_alone and not job.attempt.is_suspect
-        return job
+        self.bytes -= len(delivery.record.value)
+        self._is_alone = self._is_alone and not delivery.attempt.is_suspect
+        return delivery
 
-    def _put_back(self, lane: Lane, job: Job) -> None:
-        lane.waiting.appendleft(job)
+    def _put_back(self, lane: Lane, delivery: Delivery) -> None:
+        lane.waiting.appendleft(delivery)
         self.waiting += 1
-        self.bytes += len(job.record.value)
+        self.bytes += len(delivery.record.value)
         self._queue(lane)
 
     def _free(self, lane: Lane) -> None:

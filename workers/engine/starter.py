@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.engine.crash_counts import At, Attempt, Attempts
-from codeconvoy.workers.engine.lanes import Job, Lane, Lanes
+from codeconvoy.workers.engine.lanes import Delivery, Lane, Lanes
 
 logger = logging.getLogger(__name__)
 
@@ -71,55 +71,61 @@ class Starter:
             if not self._noting.cancelled():
                 self._noting.result()
 
-    async def take_back(self, jobs: Sequence[Job]) -> None:
+    async def take_back(self, deliveries: Sequence[Delivery]) -> None:
         """These don't begin here: nothing died of those that were noted."""
-        noted = [job for job in jobs if job.is_noted]
+        noted = [delivery for delivery in deliveries if delivery.is_noted]
         try:
-            for job in noted:
-                if job.attempt.is_suspect:
-                    await self._attempts.note(job.at, job.attempt)
-            await self._attempts.strike_out([job.at for job in noted if not job.attempt.is_suspect])
+            for delivery in noted:
+                if delivery.attempt.is_suspect:
+                    await self._attempts.note(delivery.at, delivery.attempt)
+            await self._attempts.strike_out(
+                [delivery.at for delivery in noted if not delivery.attempt.is_suspect]
+            )
         except Unavailable as away:
             logger.warning("%s tasks stay noted as begun: %s", len(noted), away)
 
     async def _note_all(self) -> None:
         while self._chosen:
             chosen, self._chosen = self._chosen, []
-            jobs = [lane.running for lane in chosen if lane.running is not None]
+            deliveries = [lane.running for lane in chosen if lane.running is not None]
             try:
-                found = await self._note(jobs)
+                found = await self._note(deliveries)
             except Unavailable as away:
                 for lane in chosen:
                     self._later(lane, away)
                 continue
-            for lane, job in zip(chosen, jobs, strict=True):
-                self._go(lane, job, found.get(job.at))
-            await self.take_back([job for job in jobs if job.assignment.is_ending])
+            for lane, delivery in zip(chosen, deliveries, strict=True):
+                self._go(lane, delivery, found.get(delivery.at))
+            await self.take_back([delivery for delivery in deliveries if delivery.assignment.is_ending])
 
-    async def _note(self, jobs: Sequence[Job]) -> Mapping[At, Attempt]:
+    async def _note(self, deliveries: Sequence[Delivery]) -> Mapping[At, Attempt]:
         """Note these starts; the answer is what earlier processes left of them, and is held against them."""
-        fresh = [job for job in jobs if not job.is_noted]
-        for job in fresh:
-            job.is_noted = True
-        left = await self._attempts.begin([job.at for job in fresh]) if fresh else {}
+        fresh = [delivery for delivery in deliveries if not delivery.is_noted]
+        for delivery in fresh:
+            delivery.is_noted = True
+        left = await self._attempts.begin([delivery.at for delivery in fresh]) if fresh else {}
         held = {at: attempt.after_crash() for at, attempt in left.items()}
         again = {at: attempt for at, attempt in held.items() if not attempt.is_suspect}
-        again |= {job.at: job.attempt.in_flight(alone=True) for job in jobs if job.attempt.is_suspect}
+        again |= {
+            delivery.at: delivery.attempt.in_flight(alone=True)
+            for delivery in deliveries
+            if delivery.attempt.is_suspect
+        }
         for at, attempt in again.items():
             await self._attempts.note(at, attempt)
         return held
 
-    def _go(self, lane: Lane, job: Job, held: Attempt | None) -> None:
-        if job.assignment.is_ending:  # its new owner does it
+    def _go(self, lane: Lane, delivery: Delivery, held: Attempt | None) -> None:
+        if delivery.assignment.is_ending:  # its new owner does it
             self._lanes.give_back(lane)
         elif held is None:
             self._begin(lane)
         elif held.deaths >= self._deaths:
             self._give_up(lane, held)
         elif held.is_suspect:
-            logger.warning("partition %s, offset %s ran when processes died: it runs alone now", *job.at)
+            logger.warning("partition %s, offset %s ran when processes died: it runs alone now", *delivery.at)
             self._lanes.suspect(lane, held)
             self.start()
         else:
-            job.attempt = held
+            delivery.attempt = held
             self._begin(lane)

@@ -9,7 +9,7 @@ from cachetools import LRUCache
 S = TypeVar("S")
 
 
-class Kept(LRUCache[tuple[int, str], S]):
+class StateCache(LRUCache[tuple[int, str], S]):
     """States by partition and key. Only `shrink` evicts, so the states of a batch stay until it is stored."""
 
     def __init__(self, count: int, size: int, weigh: Callable[[S], int]) -> None:

@@ -12,7 +12,7 @@ from codeconvoy.schemas.topics import PRIORITY_HEADER
 from codeconvoy.workers.bus.protocol import Record, TopicPartition
 from codeconvoy.workers.engine.crash_counts import Attempt
 from codeconvoy.workers.engine.done_offsets import Offsets
-from codeconvoy.workers.engine.lanes import Assignment, Job, Lane, Lanes
+from codeconvoy.workers.engine.lanes import Assignment, Delivery, Lane, Lanes
 
 SLOTS = 3
 KEYS = st.tuples(st.integers(0, 1), st.sampled_from("abc"))
@@ -34,7 +34,7 @@ class LanesMachine(RuleBasedStateMachine):
     @rule(key=KEYS, size=st.integers(0, 9), priority=st.integers(-1, 1))
     def comes(self, key: tuple[int, str], size: int, priority: int) -> None:
         record = Record("t", key[0], self.offset, key[1], b"x" * size, {PRIORITY_HEADER: b"%d" % priority})
-        self.lanes.add(Job(record, Assignment(TopicPartition("t", key[0]), Offsets(0))))
+        self.lanes.add(Delivery(record, Assignment(TopicPartition("t", key[0]), Offsets(0))))
         self.expected.setdefault(key, deque()).append(self.offset)
         self.offset += 1
 
@@ -126,7 +126,7 @@ def test_partitions_take_turns() -> None:
     for offset in range(50):
         for partition in (0, 1) if offset >= 47 else (0,):
             record = Record("t", partition, offset, f"k{offset}", b"")
-            lanes.add(Job(record, Assignment(TopicPartition("t", partition), Offsets(0))))
+            lanes.add(Delivery(record, Assignment(TopicPartition("t", partition), Offsets(0))))
     begun = [lane.key for _ in range(6) if (lane := lanes.next()) is not None]
     assert begun == [(0, "k0"), (1, "k47"), (0, "k1"), (1, "k48"), (0, "k2"), (1, "k49")]
 
@@ -136,7 +136,7 @@ def test_the_highest_priority_gets_the_free_slot_and_a_key_keeps_its_order() -> 
     waiting = (0, "a", b"-1"), (0, "b", b"junk"), (1, "c", b"-5"), (0, "d", b"3"), (1, "c", b"9")
     for offset, (partition, key, priority) in enumerate(waiting):
         record = Record("t", partition, offset, key, b"", {PRIORITY_HEADER: priority})
-        lanes.add(Job(record, Assignment(record.at, Offsets(0))))
+        lanes.add(Delivery(record, Assignment(record.at, Offsets(0))))
     while (lane := lanes.next()) is not None and lane.running is not None:
         begun.append(lane.running.record.offset)
         lanes.give_back(lane)
@@ -146,7 +146,7 @@ def test_the_highest_priority_gets_the_free_slot_and_a_key_keeps_its_order() -> 
 def test_a_partition_that_stops_keeps_tasks_that_have_their_outputs() -> None:
     """Their work is done, and only a write has failed."""
     lanes, assignment = Lanes(1), Assignment(TopicPartition("t", 0), Offsets(0))
-    jobs = [Job(Record("t", 0, offset, f"k{offset}", b""), assignment) for offset in range(4)]
+    jobs = [Delivery(Record("t", 0, offset, f"k{offset}", b""), assignment) for offset in range(4)]
     jobs[2].outputs = ()
     for job in jobs:
         lanes.add(job)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from codeconvoy.workers.bus.protocol import Record, TopicPartition
 from codeconvoy.workers.engine.crash_counts import At, Attempt
 from codeconvoy.workers.engine.done_offsets import Offsets
-from codeconvoy.workers.engine.lanes import Assignment, Job, Lane, Lanes
+from codeconvoy.workers.engine.lanes import Assignment, Delivery, Lane, Lanes
 from codeconvoy.workers.engine.starter import Starter
 from tests.support.fakes.engine_stores import MemoryAttempts
 
@@ -34,10 +34,10 @@ def test_nothing_begins_once_it_was_told_to_stop() -> None:
             give_up=lambda lane, attempt: begun.append(lane),
             later=lambda lane, away: begun.append(lane),
         )
-        lanes.add(Job(Record("t", 0, 0, "one", b""), assignment))
+        lanes.add(Delivery(Record("t", 0, 0, "one", b""), assignment))
         starter.start()
         await asyncio.sleep(0)
-        lanes.add(Job(Record("t", 0, 1, "two", b""), assignment))
+        lanes.add(Delivery(Record("t", 0, 1, "two", b""), assignment))
         await starter.stop()
         starter.start()
         await asyncio.sleep(0)

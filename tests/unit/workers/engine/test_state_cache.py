@@ -1,14 +1,14 @@
 """What a fold engine keeps in memory, and forgets first."""
 
-from codeconvoy.workers.engine.state_cache import Kept
+from codeconvoy.workers.engine.state_cache import StateCache
 
 
-def names(kept: Kept[str]) -> set[str]:
+def names(kept: StateCache[str]) -> set[str]:
     return {key for key in "abcd" if (0, key) in kept}
 
 
 def test_what_was_not_used_for_longest_goes_first() -> None:
-    kept = Kept[str](2, 1_000, len)
+    kept = StateCache[str](2, 1_000, len)
     for key in "abc":
         kept[0, key] = "xx"
     assert names(kept) == set("abc")  # a batch has what it needs, whatever the bounds
@@ -18,7 +18,7 @@ def test_what_was_not_used_for_longest_goes_first() -> None:
 
 
 def test_bytes_are_bounded_too() -> None:
-    kept = Kept[str](100, 10, len)
+    kept = StateCache[str](100, 10, len)
     kept[0, "a"], kept[0, "b"] = "x" * 4, "x" * 6
     kept.shrink()
     assert names(kept) == {"a", "b"}
@@ -31,7 +31,7 @@ def test_bytes_are_bounded_too() -> None:
 
 
 def test_a_partition_that_is_taken_away_is_forgotten() -> None:
-    kept = Kept[str](10, 100, len)
+    kept = StateCache[str](10, 100, len)
     kept[0, "a"], kept[1, "a"] = "x", "xx"
     kept.forget(1)
     assert (0, "a") in kept and (1, "a") not in kept and kept.currsize == 1

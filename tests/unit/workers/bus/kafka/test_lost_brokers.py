@@ -218,11 +218,11 @@ def test_partitions_that_are_lost_with_the_broker_come_back_as_they_were(
         member = KafkaConsumer(consumer_settings({}, "group", "member"), ["t"], listener, outlasts)
         client = cast(Client, member._consumer)
         run = member._owner.run
-        await run(lambda: member._on_assign(member._consumer, [PARTITION]))
+        await run(lambda: member._rebalances.on_assign(member._consumer, [PARTITION]))
         client.offset, member._check.is_away = 7, is_away  # it has read so far
-        await run(lambda: member._on_lost(member._consumer, [PARTITION]))
+        await run(lambda: member._rebalances.on_lost(member._consumer, [PARTITION]))
         client.committed_offset = committed
-        await run(lambda: member._on_assign(member._consumer, [PARTITION]))
+        await run(lambda: member._rebalances.on_assign(member._consumer, [PARTITION]))
         assert [kind for kind, _ in listener.told] == told
         assert client.offset == offset
         await member.close()
@@ -237,10 +237,10 @@ def test_what_the_client_refuses_in_a_callback_reaches_the_caller(broker: Broker
         given = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "fetch.wait.max.ms": "10"}
         member = KafkaConsumer(consumer_settings(given, "group", "member"), ["t"], NoPartitions())
         never_given = [KafkaPartition("t", 0)]
-        await member._owner.run(lambda: member._on_lost(member._consumer, never_given))
+        await member._owner.run(lambda: member._rebalances.on_lost(member._consumer, never_given))
         assert await member.poll(1, 0.1) == []
         await member._owner.run(
-            lambda: member._try(lambda: member._consumer.incremental_unassign(never_given))
+            lambda: member._state.attempt(lambda: member._consumer.incremental_unassign(never_given))
         )
         with pytest.raises(BusError, match="_INVALID_ARG"):
             await member.poll(1, 0.1)
@@ -260,7 +260,9 @@ def test_a_member_that_is_told_of_a_loss_while_it_closes_is_closed(monkeypatch: 
 
     async def go() -> None:
         member = KafkaConsumer(consumer_settings({}, "group", "member"), ["t"], NoPartitions())
-        monkeypatch.setattr(member._consumer, "close", lambda: member._on_lost(member._consumer, [PARTITION]))
+        monkeypatch.setattr(
+            member._consumer, "close", lambda: member._rebalances.on_lost(member._consumer, [PARTITION])
+        )
         await member.close()
 
     asyncio.run(go())

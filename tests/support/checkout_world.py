@@ -6,8 +6,10 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from codeconvoy.workers.checkouts.checkout import Checkout, Collected, Moved
+from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.checkouts.moving import Moved
 from codeconvoy.workers.git.file_reader import FileReader
 from tests.support.git_repos import git, repository
 from tests.support.git_world import GitWorld

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.proposals import LeftOut
-from codeconvoy.workers.checkouts.checkout import Collected
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checkouts.snapshots import Snapshots

@@ -12,7 +12,8 @@ from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
-from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Checkout, Collected
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.redact import OUT_OF_GIT
 from codeconvoy.workers.resolution.markers import original_of

@@ -22,7 +22,8 @@ from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.agents.coding.refusals import Refusals
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.agents.size_limits import patch_hint
-from codeconvoy.workers.checkouts.checkout import Checkout, Collected
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls

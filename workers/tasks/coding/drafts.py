@@ -17,7 +17,8 @@ from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.coding.messages import rebased_message
 from codeconvoy.workers.agents.coding.review_messages import tests_added_message
-from codeconvoy.workers.checkouts.checkout import Checkout, Collected, mode_of
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import Collected, mode_of
 from codeconvoy.workers.checkouts.side_work import find_side_work
 from codeconvoy.workers.projection.task_records import latest_draft, task_ids
 from codeconvoy.workers.resolution.object_store import object_store

@@ -29,8 +29,8 @@ from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits
 from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Edits
-from codeconvoy.workers.checkouts.checkout import Collected
 from codeconvoy.workers.checkouts.checkouts import has_landed
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.own_commits import own_commit_messages
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.projection.protocol import Change

@@ -16,8 +16,9 @@ from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.agents.coding.notices import BY_HOOK, notice_message
-from codeconvoy.workers.checkouts.checkout import Checkout, Collected
+from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.projection.protocol import Change
 from codeconvoy.workers.projection.task_records import task_ids

@@ -20,7 +20,7 @@ from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Vote, WholeChange
 from codeconvoy.workers.agents.prompt_parts import discussion_parts
-from codeconvoy.workers.checkouts.checkout import Collected
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.tasks.agent_proposals import edit_of, proposal_of, result_of_review

@@ -9,7 +9,8 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
-from codeconvoy.workers.checkouts.checkout import Checkout, Collected
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.checkouts.names import stays_inside
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.checkouts.update import FileChange, with_edits

@@ -14,7 +14,7 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.coding.judgement import objection_to
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.turn import Ended
-from codeconvoy.workers.checkouts.checkout import TOO_LARGE, Collected
+from codeconvoy.workers.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.redact import HOLDS_TOKEN
 from codeconvoy.workers.sandbox.content_file import ContentFile

@@ -5,7 +5,8 @@ job is submitted and again when it is planned, since a record may come from any 
 """
 
 import re
-from enum import StrEnum
+from enum import Flag, StrEnum, auto
+from functools import cached_property
 
 import msgspec
 
@@ -232,7 +233,16 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     """What the job is to fix. Filled in by `convoy pr fix`."""
 
 
-class JobSpec(_Spec, frozen=True, kw_only=True):
+class JobMode(Flag):
+    """The kinds of tasks that a job has. A job that lists its tasks can have both."""
+
+    FILES = auto()
+    """Tasks with a path. Their edits land at once, and `pipeline` reviews and tests each file afterwards."""
+    GOALS = auto()
+    """Tasks without a path, for coding agents. `pipeline` does not apply to them."""
+
+
+class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """A job: what to do to which files of which repository, by whom, and within which limits."""
 
     repository: str
@@ -304,11 +314,20 @@ class JobSpec(_Spec, frozen=True, kw_only=True):
     """The project's pre-commit hook: `pre-commit`, `husky`, `lefthook` or a shell command. It runs in a
     sandbox on the files that a coding agent has changed."""
 
+    @cached_property  # the fold asks for each task
+    def mode(self) -> JobMode:
+        """Whether the job works on named files, on goals, or on both."""
+        mode = JobMode.FILES if self.files or (self.planner and not self.plans_goals) else JobMode(0)
+        for task in self.tasks:
+            mode |= JobMode.FILES if task.path else JobMode.GOALS
+        return mode | JobMode.GOALS if self.plans_goals else mode
+
     @property
     def round_seconds(self) -> int:
         """Seconds for each round of a task."""
-        is_long = self.plans_goals or any(not task.path for task in self.tasks)
-        return self.task_deadline_seconds or (CODING_AGENT_SECONDS if is_long else TASK_SECONDS)
+        return self.task_deadline_seconds or (
+            CODING_AGENT_SECONDS if JobMode.GOALS in self.mode else TASK_SECONDS
+        )
 
 
 def complete(spec: JobSpec) -> JobSpec:

@@ -52,7 +52,8 @@ def _with_follow_ups(job: JobState, jobs: Sequence[JobState]) -> JobState:
                 remedy = f"Wait for it: convoy watch {later.job_id}"
                 raise BadInput("job", f"job {later.job_id} continues task {task_id}", remedy)
             own = tasks[task_id]
-            tasks[task_id] = replace(state, name=own.name, needs=own.needs)
+            dependencies = state.dependencies.updated(needs=own.needs)
+            tasks[task_id] = replace(state, name=own.name, dependencies=dependencies)
             units[own.unit] = replace(units[own.unit], stage=later.units[state.unit].stage)
     return replace(job, tasks=PersistentMap(tasks), units=PersistentMap(units))
 
@@ -98,7 +99,7 @@ class _Leftovers:
         if not unit.path:
             return all(self._is_done(self.job.tasks[task_id]) for task_id in unit.authors)
         # Such a job has ended because files changed faster than they could be reviewed and tested.
-        is_stale = self.job.status is JobStatus.PARTIAL and self.job.closes > self.spec.max_rounds
+        is_stale = self.job.status is JobStatus.PARTIAL and self.job.closing.attempts > self.spec.max_rounds
         return unit.stage is Stage.DONE and not is_stale
 
     def _is_done(self, state: TaskState) -> bool:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from codeconvoy.orchestrator.job_file.job_yaml import did_you_mean
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs
-from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskKind
+from codeconvoy.schemas.job_spec import JobMode, JobSpec, Pipeline, TaskKind
 from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.schemas.votes import MAX_REVIEWERS, PERSON
 
@@ -64,13 +64,14 @@ def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> I
 def accept_warnings(spec: JobSpec) -> Iterator[str]:
     """Yield each setting for reviews and tests that will have no effect."""
     accept, pipeline = spec.accept, spec.pipeline
-    if spec.plans_goals or any(not task.path for task in spec.tasks):
+    if JobMode.GOALS in spec.mode:
         for stage, named, key, instead in (
             ("review", pipeline.review, "reviewers", accept.reviewers),
             ("test", pipeline.test, "tester", accept.tester),
         ):
-            is_replaced = instead or (accept.holds and named == getattr(Pipeline(), stage))
-            if named and not is_replaced:
+            # The default is worth a warning only if it reviews some tasks, and nothing reviews the others.
+            is_harmless = named == getattr(Pipeline(), stage) and (accept.holds or spec.mode is JobMode.GOALS)
+            if named and not instead and not is_harmless:
                 yield (
                     f"pipeline.{stage} ({', '.join(named)}) works on single files, and skips tasks without a "
                     f"path. To {stage} their changes, set accept.{key}; otherwise set pipeline.{stage} to []"

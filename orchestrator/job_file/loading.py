@@ -25,6 +25,7 @@ from codeconvoy.schemas.job_spec import (
     MAX_PARALLEL,
     MAX_PRIORITY,
     Budget,
+    JobMode,
     JobSpec,
     Pipeline,
     TaskKind,
@@ -141,10 +142,7 @@ def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     edits = stages.generate if spec.files or spec.planner else ()
     planner = (spec.planner,) if spec.planner else ()
     tasks = (task.role for task in spec.tasks)
-    has_paths = any(task.path for task in spec.tasks) or (
-        bool(spec.files or spec.planner) and not spec.plans_goals
-    )
-    judges = (*stages.review, *stages.test) if has_paths else ()
+    judges = (*stages.review, *stages.test) if JobMode.FILES in spec.mode else ()
     merger = (stages.merge,) if _merges(spec) else ()
     return tuple(dict.fromkeys((*planner, *edits, *tasks, *judges, *merger, *spec.accept.roles)))
 

@@ -131,7 +131,7 @@ class JobMetrics(Collector, Observer[JobState]):
                 moved_at = after.updated_at
             merging.pop(task_id, None)
             if now is not None and now.status is TaskStatus.MERGING and now.merge is not None:
-                merging[task_id] = now.proposed_at
+                merging[task_id] = now.conflict.proposed_at
         used = used_share(after.ledger.spent, after.spec.budget) if after.spec is not None else 0.0
         is_queued = tasks[RUNNER_ROLE, TaskStatus.QUEUED] > 0
         return _OpenJob(after.status, +tasks, merging, used, moved_at if is_queued else None)

@@ -126,7 +126,8 @@ class Orchestrator(JobConsumer):
 
 
 def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:
-    position = job.seen_at if isinstance(payload, Heartbeat) else job.facts  # heartbeats are not counted
+    # Heartbeats are not counted as facts.
+    position = job.pauses.seen_at if isinstance(payload, Heartbeat) else job.facts
     return ids.derived("fact", job.job_id, type(payload).__name__, position, number)
 
 

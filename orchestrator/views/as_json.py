@@ -72,7 +72,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         ],
         "facts": job.facts,
         "paused": job.pause_reason(now),
-        "paused_seconds": job.paused_ms / 1000,
+        "paused_seconds": job.pauses.total_ms / 1000,
     }
 
 

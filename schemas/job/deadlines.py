@@ -1,4 +1,4 @@
-"""Transitions of a job that waits: deadlines, delays of workers, merges that begin."""
+"""Handles the facts about waits: deadlines, delays of workers, and merges that begin."""
 
 import msgspec
 
@@ -15,31 +15,30 @@ from codeconvoy.schemas.votes import PERSON
 
 
 def current(step: Step, task_id: str, round_: int) -> TaskState | None:
-    """The task, if this round of it is open."""
+    """Return a task if this round of it is open."""
     state = step.tasks.get(task_id)
     return state if state is not None and state.task.round == round_ and state.status.is_open else None
 
 
 def on_dispatched(step: Step, fact: TaskDispatched) -> None:
-    """Set the deadlines that are still to be set. A fact that was written again may be of an earlier wait."""
+    """Set the missing deadlines. A repeated fact may belong to an earlier wait, and is ignored."""
     job = step.job
     if fact.deadline <= job.passed:
         return
     if not fact.task_id:
         if fact.round == 0 and job.deadline < 0:
             step.change(deadline=fact.deadline)
-        elif fact.round == job.closes and job.close_deadline < 0:
-            step.change(close_deadline=fact.deadline)
+        elif fact.round == job.closing.attempts and job.closing.deadline < 0:
+            step.change(closing=job.closing.updated(deadline=fact.deadline))
     for task_id, round_ in ((fact.task_id, fact.round), *((one.task_id, one.round) for one in fact.also)):
         state = current(step, task_id, round_)
         if state is not None and state.deadline < 0:
-            mark = job.answered.get(state.task.role, 0)
-            step.put_task(msgspec.structs.replace(state, deadline=fact.deadline, mark=mark))
+            wait = state.wait.updated(answered_before=job.answered.get(state.task.role, 0))
+            step.put_task(msgspec.structs.replace(state, deadline=fact.deadline, wait=wait))
 
 
 def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
-    """End a wait that was too long. The time is that of the clock which set the deadline: an earlier one is
-    of a deadline that has moved since."""
+    """End a wait that was too long. If the timestamp is before the deadline, that has moved since."""
     job = step.job
     if not fact.task_id:
         if fact.round == 0 and job.status is JobStatus.RUNNING and 0 <= job.deadline <= timestamp:
@@ -48,8 +47,8 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
                 return
             reason = f"not done after {step.spec.deadline_seconds} s{_delays(step)}"
             give_up(step, JobStatus.TIMED_OUT, reason)
-        elif fact.round == job.closes and 0 <= job.close_deadline <= timestamp:
-            step.change(passed=max(job.passed, job.close_deadline))
+        elif fact.round == job.closing.attempts and 0 <= job.closing.deadline <= timestamp:
+            step.change(passed=max(job.passed, job.closing.deadline))
             ask_to_close(step)
         return
     state = current(step, fact.task_id, fact.round)
@@ -67,7 +66,9 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
         return
     is_dispatched, role = state.status is TaskStatus.DISPATCHED, state.task.role
     if is_dispatched and not any(trouble.round == fact.round for trouble in state.troubles):
-        if job.answered.get(role, 0) > state.mark:  # its queue moves: it may not have had its turn yet
+        if (
+            job.answered.get(role, 0) > state.wait.answered_before
+        ):  # its queue moves: it may not have had its turn yet
             step.put_task(msgspec.structs.replace(state, deadline=step.no_deadline_yet))
             return
         state = step.trouble(
@@ -83,7 +84,7 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
 
 
 def _waits_for_people(step: Step) -> bool:
-    """Whether nothing else is left to do. Their time is not the job's: it has a deadline of its own."""
+    """Return whether the job waits only for people. Those waits have deadlines of their own."""
     waiting = [state for state in step.tasks.values() if state.status.is_open and not state.is_blocked]
     return bool(waiting) and all(
         state.waits_for_person or state.status is TaskStatus.HELD for state in waiting
@@ -97,9 +98,9 @@ def _on_late_merge(step: Step, state: TaskState) -> None:
     is given up, for the next strategy.
     """
     begun, merge = state.merge, task_for_worker(state)
-    late = step.move(state, TaskEvent.LATE, reminders=state.reminders + 1)
+    late = step.move(state, TaskEvent.LATE, wait=state.wait.reminded())
     assert late is not None, "a merge is waited for until it is answered"
-    if begun is not None and state.is_delayed:
+    if begun is not None and state.wait.is_delayed:
         unmerged = Unmerged(merge=begun.merge, reason=_why_late(step, state)[:MAX_REASON_CHARS])
         step.commands.append(Propose(state.task.task_id, state.task.round, unmerged))
     else:
@@ -119,7 +120,7 @@ def _why_late(step: Step, state: TaskState) -> str:
 
 
 def _delays(step: Step) -> str:
-    """The most frequent trouble of the open tasks, to follow on why the job ends; empty if there is none."""
+    """Describe the most frequent delay of the open tasks, as a suffix for the job's reason."""
     waiting = [state for state in step.tasks.values() if state.status.is_open]
     last = (f"{state.task.role}: {state.troubles[-1].reason}" for state in waiting if state.troubles)
     reason, count = most_frequent(last)
@@ -127,19 +128,19 @@ def _delays(step: Step) -> str:
 
 
 def on_delayed(step: Step, fact: TaskDelayed) -> None:
-    """Remember why a round is delayed. A merge has had its turn then: its time begins."""
+    """Record why a round is delayed. A delayed merge has reached a worker, so its deadline starts again."""
     state = current(step, fact.task_id, fact.round)
     if state is None:
         return
     state, begun = step.trouble(state, fact.reason), state.merge
     is_merge = state.status is TaskStatus.MERGING and begun is not None and begun.merge.number == fact.merge
-    if is_merge and not state.is_delayed:
-        deadline = step.no_deadline_yet
-        step.put_task(msgspec.structs.replace(state, is_delayed=True, reminders=0, deadline=deadline))
+    if is_merge and not state.wait.is_delayed:
+        wait = state.wait.updated(is_delayed=True, reminders=0)
+        step.put_task(msgspec.structs.replace(state, wait=wait, deadline=step.no_deadline_yet))
 
 
 def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
-    """Wait for the merge of a task's proposal. Of a closed job nothing is merged."""
+    """Wait for the merge of a task's proposal. A closed job merges nothing."""
     state = current(step, fact.task_id, fact.round)
     if state is None or step.job.is_closed:
         return
@@ -147,9 +148,12 @@ def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
         return
     if state.queued is not None and fact.merge.number <= state.queued.merges:
         return
-    proposed_at = state.proposed_at if state.merge is not None else timestamp
+    proposed_at = state.conflict.proposed_at if state.merge is not None else timestamp
     begun = step.move(
-        state, TaskEvent.MERGE_BEGUN, merge=fact, is_delayed=False, reminders=0, proposed_at=proposed_at
+        state,
+        TaskEvent.MERGE_BEGUN,
+        conflict=state.conflict.updated(merge=fact, proposed_at=proposed_at),
+        wait=state.wait.updated(is_delayed=False, reminders=0),
     )
     if begun is not None and state.merge is None:
         step.count(conflicts=1)

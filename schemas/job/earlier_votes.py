@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.parts import Discussion
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.schemas.job_spec import RetriedTask
@@ -18,24 +19,30 @@ MAX_EARLIER_VOTES = 2 * (MAX_REVIEWERS + 1)
 
 def with_votes(job: JobState, author: TaskState, ballots: Iterable[Ballot]) -> TaskState:
     """Return an author with the votes on its latest version. A person's rejection is never dropped or cut."""
-    if not job.remembers_votes:
+    if not job.switches.remembers_votes:
         return author
     cast = (
         ballot if ballot.is_arbiter else ballot.shortened(MAX_REASON_CHARS)
         for ballot in ballots
         if ballot.approved is not None
     )
-    votes = (*author.votes, *cast)
+    votes = (*author.discussion.votes, *cast)
     latest, veto = votes[-MAX_EARLIER_VOTES:], veto_in(job, votes)
-    return replace(author, votes=latest if veto is None or veto in latest else (veto, *latest[1:]))
+    kept = latest if veto is None or veto in latest else (veto, *latest[1:])
+    return replace(author, discussion=author.discussion.updated(votes=kept))
+
+
+def without_votes(author: TaskState) -> TaskState:
+    """Return an author whose landed file was approved, which settles the earlier votes."""
+    return replace(author, discussion=author.discussion.updated(votes=(), reply=""))
 
 
 def after_round(author: TaskState, fact: RoundAnswered) -> TaskState:
     """Return an author with its agent's reply. If its accepted change has landed, the votes are settled."""
     if fact.answer.kind is AnswerKind.LANDED and author.acceptance is not None:
-        return replace(author, votes=(), reply="", approval=None)
-    if isinstance(fact.result, Worked) and author.votes:
-        return replace(author, reply=fact.result.reply)
+        return replace(author, discussion=Discussion())
+    if isinstance(fact.result, Worked) and author.discussion.votes:
+        return replace(author, discussion=author.discussion.updated(reply=fact.result.reply))
     return author
 
 
@@ -48,16 +55,16 @@ def veto_in(job: JobState, votes: Sequence[Ballot]) -> Ballot | None:
 
 def with_discussion(work: ReviewWork, authors: Sequence[TaskState]) -> ReviewWork:
     """Return a review with the earlier votes on these authors' work, and their replies."""
-    criticised = [author for author in authors if author.votes]
+    criticised = [author for author in authors if author.discussion.votes]
     return replace(
         work,
-        earlier_votes=tuple(vote for author in criticised for vote in author.votes),
-        reply="\n\n".join(author.reply for author in criticised if author.reply),
+        earlier_votes=tuple(vote for author in criticised for vote in author.discussion.votes),
+        reply="\n\n".join(author.discussion.reply for author in criticised if author.discussion.reply),
     )
 
 
 def with_veto(job: JobState, author: TaskState, retried: RetriedTask) -> RetriedTask:
     """Pass a person's rejection on to the job that continues an author's task."""
-    if (veto := veto_in(job, author.votes)) is None:
+    if (veto := veto_in(job, author.discussion.votes)) is None:
         return retried
     return replace(retried, rejected_by=veto.voter, rejection=veto.shortened(MAX_REASON_CHARS).comments)

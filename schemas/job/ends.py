@@ -11,7 +11,7 @@ are paid for, end first.
     partial           some units failed, others are done or left changes; or files changed faster than they
                       could be reviewed and tested; or a question has no answer
     failed            no unit is done, or the check failed, or the job could not begin
-    cancelled, timed_out, budget_exhausted   as they say
+    cancelled, timed_out, budget_exhausted   the job was stopped for that reason
 """
 
 from collections.abc import Sequence
@@ -19,9 +19,10 @@ from collections.abc import Sequence
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.delay_causes import most_frequent
+from codeconvoy.schemas.job.parts import NEVER
 from codeconvoy.schemas.job.publication import publication_failure, start_check, start_publication
 from codeconvoy.schemas.job.stages import judge_again, judgements
-from codeconvoy.schemas.job.state import NEVER, Stage, TaskEvent, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import MAX_END_CHARS, Propose, Say, Step
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job.written_tests import kept_tests
@@ -37,8 +38,9 @@ def end_if_over(step: Step) -> None:
     if step.open_tasks or (job.ends_as is None and step.open_units):
         return
     if not job.is_closed:
-        if job.close_deadline == NEVER:
-            step.change(status=JobStatus.ENDING, closes=job.closes + 1, close_deadline=step.no_deadline_yet)
+        if job.closing.deadline == NEVER:
+            closing = job.closing.updated(attempts=job.closing.attempts + 1)
+            step.change(status=JobStatus.ENDING, closing=closing)
             ask_to_close(step)
     elif not start_check(step):
         if job.ends_as is None:
@@ -72,24 +74,25 @@ def _void(step: Step, reason: str, states: Sequence[TaskState]) -> None:
 
 
 def ask_to_close(step: Step) -> None:
-    """Ask for the end of all that the job may land, unless a file has changed since it was judged."""
+    """Ask `proposals` to close the job, unless a file has changed since its review or tests."""
     job = step.job
     units = () if job.ends_as is not None else step.units.values()
     judged = tuple(one for unit in units for one in judgements(unit))
-    close = Close(number=job.closes, judged=judged, tasks=tuple(step.tasks.frozen()))
-    step.change(close_deadline=step.no_deadline_yet)
+    close = Close(number=job.closing.attempts, judged=judged, tasks=tuple(step.tasks.frozen()))
+    step.change(closing=job.closing.updated(deadline=step.no_deadline_yet))
     step.commands.append(Propose("", 0, close))
 
 
 def on_close_answered(step: Step, fact: CloseAnswered) -> None:
-    """Go on to the end, or have what has changed since judged again."""
+    """Mark the job as closed, or repeat the reviews and tests of the files that have changed."""
     job, answer = step.job, fact.answer
-    if fact.number != job.closes or job.close_deadline == NEVER:
+    if fact.number != job.closing.attempts or job.closing.deadline == NEVER:
         return
-    step.change(close_deadline=NEVER, change=max(job.change, answer.change))
-    if answer.kind is AnswerKind.CLOSED:
-        step.change(is_closed=True)
-    elif job.ends_as is None and job.closes <= step.spec.max_rounds:
+    closing = job.closing.updated(deadline=NEVER, is_done=answer.kind is AnswerKind.CLOSED)
+    step.change(closing=closing, change=max(job.change, answer.change))
+    if closing.is_done:
+        return
+    if job.ends_as is None and job.closing.attempts <= step.spec.max_rounds:
         step.change(status=JobStatus.RUNNING)
         judge_again(step, frozenset(answer.stale))
     else:
@@ -100,8 +103,7 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 
 
 def _outcome(step: Step) -> tuple[JobStatus, str]:
-    """The status of a job whose units have all ended, and its reason: what was done, and the most frequent
-    cause of what was not."""
+    """Return the status of a job whose units have all ended, with the most frequent cause of failures."""
     units = list(step.units.values())
     failed = [unit for unit in units if unit.stage is Stage.FAILED]
     done = len(units) - len(failed)

@@ -51,7 +51,7 @@ def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState
     included = {state.task.task_id for state in states}
     pending = [state for state in states if state.task.job_id == job.job_id]
     while pending:
-        for task_id in pending.pop().dependants:
+        for task_id in pending.pop().dependencies.dependants:
             state = job.tasks[task_id]
             is_candidate = (
                 state.is_blocked and isinstance(state.task.work, EditWork) and task_id not in included

@@ -9,24 +9,21 @@ from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, TaskEvent, TaskState
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import JobMode, JobSpec
 from codeconvoy.schemas.tasks import GateWork, PublishWork, Task
 
 _CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst|txt))?: ")
 
 
 def wants_gate(spec: JobSpec) -> bool:
-    """Whether a job's changes can be checked before they land. Per-file work is whole only at its end."""
-    is_per_file = (
-        spec.files or (spec.planner and not spec.plans_goals) or any(task.path for task in spec.tasks)
-    )
-    return spec.gate and not is_per_file
+    """Return whether a job's changes can be checked before they land. Those of single files can't."""
+    return spec.gate and JobMode.FILES not in spec.mode
 
 
 def gate_settings(step: Step) -> GateSettings | None:
     """Return the gate that a job asks for, if any."""
     spec = step.spec
-    if not (step.job.wants_gate and spec.check):
+    if not (step.job.gate.is_wanted and spec.check):
         return None
     return GateSettings(
         prepare=spec.prepare,
@@ -62,7 +59,7 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
     # A person's round keeps the merge of the round before it.
     if state.merge is not None and state.merge.round == fact.round and fact.merges < state.merge.merge.number:
         return
-    if step.move(state, TaskEvent.QUEUED, queued=fact, reminders=0) is None:
+    if step.move(state, TaskEvent.QUEUED, queued=fact, wait=state.wait.updated(reminders=0)) is None:
         return
     if state.waits_for_person:  # the job's own time has not counted meanwhile
         step.change(deadline=step.no_deadline_yet)
@@ -71,7 +68,7 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
 
 def on_late_gate(step: Step, state: TaskState) -> None:
     """Ask again, in case the task was lost. Time in the queue counts only against the job's deadline."""
-    late = step.move(state, TaskEvent.LATE, reminders=state.reminders + 1)
+    late = step.move(state, TaskEvent.LATE, wait=state.wait.reminded())
     assert late is not None, "the gate is waited for until the round is answered"
     assert late.queued is not None, "the task is queued"
     if not any(trouble.round == late.task.round for trouble in late.troubles):
@@ -100,10 +97,10 @@ def conflict_advice(state: TaskState, answer: Answer) -> str:
 def publish_landed(step: Step) -> None:
     """Publish what has passed the gate, one task at a time. A job that is about to end publishes anyway."""
     job = step.job
-    if not job.is_publish_due or job.ends_as is not None or not step.open_units:
+    if not job.gate.is_publish_due or job.ends_as is not None or not step.open_units:
         return
-    if job.publishing and step.tasks[job.publishing].status.is_open:
+    if job.gate.publishing and step.tasks[job.gate.publishing].status.is_open:
         return
     task_id = ids.task_id(job.job_id, "interim", GIT_ROLE, "", len(step.tasks))
-    step.change(publishing=task_id, is_publish_due=False)
+    step.change(gate=job.gate.updated(publishing=task_id, is_publish_due=False))
     step.send_to_service(task_id, PublishWork(is_interim=True, pull_request=step.spec.pull_request))

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.schemas.job.need_answers import answers_for, with_answers
+from codeconvoy.schemas.job.parts import Dependencies
 from codeconvoy.schemas.job.stages import advance, edit_unit_id
 from codeconvoy.schemas.job.state import JobState, Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Dispatch, Step
@@ -39,12 +40,16 @@ def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
         priorities[unit] = max(own, priorities.get(unit, own))
     for task_id, spec in listed.items():
         state = with_answers(step.tasks[task_id], carried.get(positions[task_id], ()))
-        state = replace(state, name=spec.id, needs=needs[task_id], dependants=tuple(dependants[task_id]))
+        dependencies = Dependencies(
+            needs=needs[task_id],
+            dependants=tuple(dependants[task_id]),
+            is_blocked=bool(needs[task_id]) and state.status.is_open,
+        )
         task = replace(state.task, priority=priorities[state.unit])
-        step.put_task(replace(state, task=task, is_blocked=bool(state.needs) and state.status.is_open))
+        step.put_task(replace(state, task=task, name=spec.id, dependencies=dependencies))
     for task_id in step.by_priority(step.take_dispatched(lambda task: task.task_id in listed)):
         if step.tasks[task_id].is_blocked:
-            step.hold(task_id)
+            step.suspend(step.tasks[task_id], TaskEvent.BLOCKED)
         else:
             step.commands.append(Dispatch(step.tasks[task_id].task))
 
@@ -58,14 +63,14 @@ def _created_tasks(step: Step, specs: Sequence[TaskSpec]) -> Iterator[tuple[str,
             yield task_id, number - 1
 
 
-def follow_needs(step: Step, before: JobState) -> None:
+def follow_needs(step: Step) -> None:
     """Start or skip the tasks whose needs have ended in this step."""
     if step.job.ends_as is None:
         while step.affected:
             affected, step.affected = step.affected, []
             for task_id in step.by_priority(dict.fromkeys(affected)):
                 _start_or_skip(step, step.tasks[task_id])
-    elif before.ends_as is None:
+    elif step.before.ends_as is None:
         for state in list(step.tasks.values()):
             if state.waits_for_needs:
                 step.abandon(state.task.task_id)
@@ -76,8 +81,8 @@ def _start_or_skip(step: Step, state: TaskState) -> None:
         return
     unmet = unmet_needs(step, state)
     if not unmet:
-        step.put_task(replace(with_answers(state, answers_for(step, state)), is_blocked=False))
-        step.release(state.task.task_id)
+        state = with_answers(state, answers_for(step, state))
+        step.resume(replace(state, dependencies=state.dependencies.updated(is_blocked=False)))
     elif failed := next((need for need in unmet if _has_ended(step, state, need)), None):
         outcome = "was skipped" if failed.status is TaskStatus.SKIPPED else "failed"
         step.move(state, TaskEvent.SKIPPED, reason=f"it needs {failed.name!r}, which {outcome}")

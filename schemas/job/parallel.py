@@ -7,7 +7,8 @@ unless the limit is one: then each agent builds on the work of the one before it
 
 from bisect import insort
 
-from codeconvoy.schemas.job.state import SERVICE_ROLES, TaskStatus
+from codeconvoy.schemas.job.parts import AgentSlots
+from codeconvoy.schemas.job.state import SERVICE_ROLES, TaskEvent, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.tasks import MergeWork, Task
 
@@ -18,22 +19,23 @@ def limit_agents(step: Step) -> None:
     """Queue the rounds that this step would dispatch to agents, and dispatch as many as the job allows."""
     if not step.spec.parallel:
         return
-    queue = list(step.job.queue)
+    queue = list(step.job.slots.queue)
     for task_id in step.take_dispatched(_starts_agent):
-        step.hold(task_id)
+        step.suspend(step.tasks[task_id], TaskEvent.BLOCKED)
         insort(queue, task_id, key=lambda one: -step.tasks[one].task.priority)
     at_work = (*_AT_WORK, TaskStatus.QUEUED) if step.spec.parallel == 1 else _AT_WORK
-    working = [task_id for task_id in step.job.working if step.tasks[task_id].status in at_work]
+    working = [task_id for task_id in step.job.slots.working if step.tasks[task_id].status in at_work]
     is_ending = step.job.ends_as is not None
     while queue and (is_ending or len(working) < step.spec.parallel):
         count = len(queue) if is_ending else step.spec.parallel - len(working)
         for task_id in queue[:count]:
             if is_ending:
                 step.abandon(task_id)
-            elif step.release(task_id):
+            elif (state := step.tasks[task_id]).status is TaskStatus.WAITING:
+                step.resume(state)
                 working.append(task_id)
         queue = queue[count:]
-    step.change(queue=tuple(queue), working=tuple(working))
+    step.change(slots=AgentSlots(queue=tuple(queue), working=tuple(working)))
 
 
 def _starts_agent(task: Task) -> bool:

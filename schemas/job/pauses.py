@@ -13,7 +13,8 @@ Either fact moves all deadlines. Time in which several pauses overlap counts onc
 import msgspec
 
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
-from codeconvoy.schemas.job.state import NEVER, JobState, WorkPause
+from codeconvoy.schemas.job.parts import NEVER, WorkPause
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import FleetPaused, WorkPaused
 
@@ -35,20 +36,20 @@ def beat_of(job: JobState) -> int:
 
 def next_beat(job: JobState) -> int:
     """Return when a heartbeat is due, in milliseconds since the epoch."""
-    return job.seen_at + beat_of(job) if job.seen_at else NEVER
+    return job.pauses.seen_at + beat_of(job) if job.pauses.seen_at else NEVER
 
 
 def find_pause(job: JobState, deadline: int, now: int) -> FleetPaused | None:
     """Return the pause that ends now, if the orchestrator is late for a heartbeat or for this deadline."""
-    due = min(next_beat(job), max(deadline, job.seen_at) if deadline >= 0 else NEVER)
-    is_late = job.seen_at and now - due > 1000 * LATE_SECONDS
-    return FleetPaused(since=job.seen_at, until=now) if is_late else None
+    due = min(next_beat(job), max(deadline, job.pauses.seen_at) if deadline >= 0 else NEVER)
+    is_late = job.pauses.seen_at and now - due > 1000 * LATE_SECONDS
+    return FleetPaused(since=job.pauses.seen_at, until=now) if is_late else None
 
 
 def note_running(step: Step, timestamp: int) -> None:
     """Note that the orchestrator ran at this time."""
-    if timestamp > step.job.seen_at and step.job.has_pauses and not step.job.ended:
-        step.change(seen_at=timestamp)
+    if timestamp > step.job.pauses.seen_at and step.job.switches.has_pauses and not step.job.ended:
+        step.change(pauses=step.job.pauses.updated(seen_at=timestamp))
 
 
 def on_paused(step: Step, fact: FleetPaused | WorkPaused, timestamp: int) -> None:
@@ -74,14 +75,15 @@ def _on_work_paused(step: Step, fact: WorkPaused, timestamp: int) -> None:
     `seen_at` now.
     """
     job, length = step.job, 1000 * fact.seconds
-    step.change(pause=WorkPause(reason=fact.reason[:MAX_REASON_CHARS], until=timestamp + length))
-    if job.seen_at:
+    reported = WorkPause(reason=fact.reason[:MAX_REASON_CHARS], until=timestamp + length)
+    step.change(pauses=job.pauses.updated(reported=reported))
+    if job.pauses.seen_at:
         _pause_until(step, next_beat(job) + length)
 
 
 def _pause_until(step: Step, until: int, since: int = 0) -> None:
     job = step.job
-    length = until - max(since, job.seen_at, job.paused_until)
+    length = until - max(since, job.pauses.seen_at, job.pauses.until)
     if length <= 0:
         return
 
@@ -90,9 +92,8 @@ def _pause_until(step: Step, until: int, since: int = 0) -> None:
 
     step.change(
         deadline=moved(job.deadline),
-        close_deadline=moved(job.close_deadline),
-        paused_until=until,
-        paused_ms=job.paused_ms + length,
+        closing=job.closing.updated(deadline=moved(job.closing.deadline)),
+        pauses=job.pauses.updated(until=until, total_ms=job.pauses.total_ms + length),
     )
     for state in [one for one in step.tasks.values() if one.status.is_open and 0 < one.deadline < NEVER]:
         step.put_task(msgspec.structs.replace(state, deadline=moved(state.deadline)))

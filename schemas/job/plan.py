@@ -10,6 +10,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.needs import order_tasks
+from codeconvoy.schemas.job.parts import GateUse, Switches
 from codeconvoy.schemas.job.preflight import start_preflight
 from codeconvoy.schemas.job.replies import refuse
 from codeconvoy.schemas.job.stages import start_units
@@ -27,28 +28,32 @@ _PATHS = re.compile(r"paths\[(\d+)\]\Z")
 
 
 def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
-    """Begin the job: its repository is read."""
+    """Begin the job with the import of its repository."""
     spec = complete(fact.spec)
     step.change(
-        spec=spec, submitted_at=timestamp, has_preflight=fact.has_preflight, deadline=step.no_deadline_yet
+        spec=spec,
+        submitted_at=timestamp,
+        deadline=step.no_deadline_yet,
+        switches=Switches(
+            has_preflight=fact.has_preflight, remembers_votes=fact.remembers_votes, has_pauses=fact.has_pauses
+        ),
+        gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )
-    step.change(wants_gate=fact.may_use_gate and wants_gate(spec), remembers_votes=fact.remembers_votes)
-    step.change(has_pauses=fact.has_pauses)
     _import(step, globs_of(spec), named_paths(spec.tasks), chooses_workspace=fact.chooses_workspace)
 
 
 def globs_of(spec: JobSpec) -> tuple[str, ...]:
-    """The globs of a job's files. Without any, a planner without a checkout chooses from all files."""
+    """Return the globs of a job's files. Without any, a planner without a checkout chooses from all files."""
     return spec.files or (("*",) if spec.planner and not spec.plans_goals else ())
 
 
 def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
-    """All paths that tasks name, sorted."""
+    """Return all paths that tasks name, sorted."""
     return tuple(sorted({path for task in tasks for path in (task.path, *task.also, *task.reads) if path}))
 
 
 def field_of(spec: JobSpec, field: str) -> str:
-    """The job's own name for a field of its import, in which all paths that tasks name are `paths`."""
+    """Translate a field of the import, such as `paths[2]`, to the field of the job file."""
     found = _PATHS.match(field)
     if found is None:
         return field
@@ -87,7 +92,7 @@ def _import(
 
 
 def on_imported(step: Step, result: Imported) -> None:
-    """Plan, or begin."""
+    """Record the import, and go on to the planner or to the units."""
     if (choice := result.choice) is not None:
         # The import was answered in the workspace that the job leaves: its change numbers don't count.
         spec = msgspec.structs.replace(step.spec, workspace=choice.workspace, ref=choice.ref)
@@ -145,7 +150,7 @@ def on_planned(step: Step, result: Planned) -> None:
 
 
 def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = None) -> tuple[TaskSpec, ...]:
-    """The tasks of the first stage: the planner's, or the listed ones and one for each role and file."""
+    """Return the first tasks: the planner's, or the listed ones and one for each role and file."""
     if planned is not None:
         return planned.tasks
     tests = (
@@ -178,7 +183,7 @@ def _begin(step: Step, imported: Imported) -> None:
 
 
 def unplannable(tasks: tuple[TaskSpec, ...]) -> BadInput | None:
-    """What is wrong with the tasks of a first stage, if anything is."""
+    """Return the first problem of a job's tasks, if they have one."""
     if not tasks:
         return BadInput("files", "nothing to do: no file and no task was found", "Choose other files")
     if len(tasks) > MAX_TASKS_PER_JOB:

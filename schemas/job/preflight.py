@@ -11,7 +11,7 @@ def start_preflight(step: Step) -> bool:
     """Dispatch the preflight if it is due. Return whether the job has to wait for it."""
     spec, task_id = step.spec, _task_id(step.job)
     has_commands = spec.prepare or spec.check or spec.services or spec.hooks
-    if not step.job.has_preflight or not has_commands or task_id in step.tasks:
+    if not step.job.switches.has_preflight or not has_commands or task_id in step.tasks:
         return False
     work = CheckWork(
         command=spec.check, prepare=spec.prepare, is_preflight=True, check_report=spec.check_report

@@ -22,16 +22,16 @@ def on_submission(step: Step, fact: JobSubmitted) -> None:
     """Note that a submission waits for its answer, or answer it at once if it can't be this job's."""
     job, submission = step.job, fact.submission
     if job.spec is None and not job.ended:
-        step.change(submission=submission, waiting=(submission,))
+        step.change(submissions=job.submissions.updated(first=submission, unanswered=(submission,)))
     elif (refusal := _refusal_of_another(job, fact)) is not None:
         step.commands.append(AnswerSubmission(submission, refusal))
-    elif submission not in job.waiting:
-        step.change(waiting=(*job.waiting, submission))
+    elif submission not in job.submissions.unanswered:
+        step.change(submissions=job.submissions.updated(unanswered=(*job.submissions.unanswered, submission)))
 
 
 def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
-    """Why the submission is not the one that made the job, nor a repetition of it."""
-    if fact.submission == job.submission:
+    """Return the refusal of a later submission, unless it repeats the one that created the job."""
+    if fact.submission == job.submissions.first:
         return None
     if job.spec is not None and complete(fact.spec) != _as_submitted(job, job.spec):
         if fact.spec.retry.follow_up:
@@ -41,14 +41,14 @@ def _refusal_of_another(job: JobState, fact: JobSubmitted) -> Refusal | None:
         return Refusal(field="key", reason=reason, remedy=_NEW_KEY)
     if (refusal := _refusal_for(job, fact.submission)) is not None:
         return refusal
-    if len(job.waiting) >= MAX_WAITING:
+    if len(job.submissions.unanswered) >= MAX_WAITING:
         reason = f"{MAX_WAITING} submissions under it wait for their answer"
         return Refusal(field="key", reason=reason, remedy="Wait for the answer to one of them")
     return None
 
 
 def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:
-    """A job's spec as it was before its workspace was chosen."""
+    """Return a job's spec as it was before its workspace was chosen."""
     for task in (state.task for state in job.tasks.values()):
         if isinstance(task.work, ImportWork) and task.work.chooses_workspace:
             return msgspec.structs.replace(spec, workspace=task.workspace, ref=task.work.ref)
@@ -56,9 +56,9 @@ def _as_submitted(job: JobState, spec: JobSpec) -> JobSpec:
 
 
 def _refusal_for(job: JobState, submission: Submission) -> Refusal | None:
-    """Why the job of a submission could not begin: in the same words whenever it is answered."""
+    """Return why a submission's job could not begin, in the same words each time."""
     refusal = refusal_of(job)
-    if refusal is None or submission == job.submission:
+    if refusal is None or submission == job.submissions.first:
         return refusal
     return Refusal(
         field="key",
@@ -68,25 +68,26 @@ def _refusal_for(job: JobState, submission: Submission) -> Refusal | None:
 
 
 def reply(step: Step) -> None:
-    """Answer what waits, once it is known whether the job can begin."""
+    """Answer the waiting submissions, once it is known whether the job can begin."""
     job = step.job
     refusal = refusal_of(job)
-    if job.waiting and (refusal is not None or job.imported is not None):
+    if job.submissions.unanswered and (refusal is not None or job.imported is not None):
         step.commands += [
-            AnswerSubmission(submission, _refusal_for(job, submission)) for submission in job.waiting
+            AnswerSubmission(submission, _refusal_for(job, submission))
+            for submission in job.submissions.unanswered
         ]
         # The answer stays, also if the repository is read after all.
-        step.change(waiting=(), refusal=refusal)
+        step.change(submissions=job.submissions.updated(unanswered=(), refusal=refusal))
 
 
 def refuse(step: Step, refusal: Refusal) -> None:
     """Note what is wrong with a job that has not begun."""
     if step.job.refusal is None and step.job.planned is None:
-        step.change(refusal=refusal)
+        step.change(submissions=step.job.submissions.updated(refusal=refusal))
 
 
 def refusal_of(job: JobState) -> Refusal | None:
-    """Why a job could not begin; None if it has begun, or may do so yet."""
+    """Return why a job could not begin; None if it has begun, or may do so yet."""
     if job.refusal is not None:
         return job.refusal
     if job.imported is not None or not (job.ended or job.ends_as is not None):

@@ -5,6 +5,7 @@ from collections import Counter
 from msgspec.structs import replace
 
 from codeconvoy.schemas import tasks
+from codeconvoy.schemas.job.parts import Closing
 from codeconvoy.schemas.job.state import Stage, Tally, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.test_paths import test_path_for
@@ -28,11 +29,11 @@ def on_restored(step: Step, fact: JobRestored | TaskRestored) -> None:
     """Restore a job, or one of its tasks. A job that has run on this log stays as it is."""
     job = step.job
     if isinstance(fact, TaskRestored):
-        is_restored = job.is_closed and not job.closes
+        is_restored = job.is_closed and not job.closing.attempts
         if is_restored and fact.task_id not in step.tasks:
             _restore_task(step, fact)
     elif job.spec is None and not job.ended and fact.status.ended:
-        step.change(spec=fact.spec, submitted_at=fact.submitted_at, is_closed=True)
+        step.change(spec=fact.spec, submitted_at=fact.submitted_at, closing=Closing(is_done=True))
         step.change(status=fact.status, ends_as=fact.status, reason=fact.reason)
         step.change(since=max(min(fact.changes, default=0), 1) - 1, change=max(fact.changes, default=0))
         resolved = dict(Counter(map(str, fact.resolved)))

@@ -1,11 +1,10 @@
-"""The state of a job: its tasks, its units, and what it waits for.
+"""The state of a job, its tasks and its units.
 
-A job is cut into units, one a file, and one for each test that is written side by side with edits. A unit
-goes through the stages of the pipeline; each stage is one or several tasks. The life of a task is the table
-`TRANSITIONS`.
+A job has one unit for each file or goal, and one for each test that is written side by side with edits. A
+unit goes through stages, and each stage is one or several tasks. `TRANSITIONS` is the life cycle of a task.
+The fields of optional features are grouped in `parts`.
 
-Tasks and units are kept so that a fact costs the same in a large job as in a small one. Each has a number,
-under which it is stored.
+Tasks and units are numbered and stored one by one, so that a fact costs the same in a job of any size.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,17 +14,19 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.deprecated.state_fields import WithMovedFields
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
+from codeconvoy.schemas.job import parts
 from codeconvoy.schemas.job.delay_causes import Trouble
-from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued, Submission
+from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
 from codeconvoy.schemas.tasks import EarlierProposal, Task
-from codeconvoy.schemas.votes import PERSON, Approval, Ballot, HeldProposal
+from codeconvoy.schemas.votes import PERSON
 
 GIT_ROLE = "git"
 RUNNER_ROLE = "runner"
@@ -33,15 +34,13 @@ MERGE_ROLE = "merge"
 SERVICE_ROLES = (GIT_ROLE, MERGE_ROLE, RUNNER_ROLE)
 """Roles that need no agent: git in and out, merging, running tests."""
 NO_TURN = -1
-NEVER = 2**63 - 1
-"""Later than any deadline."""
 
 
 class TaskStatus(StrEnum):
-    """Where a task stands."""
+    """The status of a task."""
 
     DISPATCHED = "dispatched"
-    """On its role's queue, or being worked on."""
+    """The task is on its role's queue, or a worker runs it."""
     WAITING = "waiting"
     """Not dispatched yet: it needs other tasks, or as many agents are working as the job allows."""
     MERGING = "merging"
@@ -71,7 +70,7 @@ class TaskStatus(StrEnum):
 
 
 class TaskEvent(StrEnum):
-    """What can happen to a task."""
+    """An event that changes the status of a task. The value labels its arrows in the manual."""
 
     BLOCKED = "unmet needs, or no free agent"
     STARTED = "ready"
@@ -101,7 +100,7 @@ _ANSWERED: Mapping[TaskEvent, TaskStatus] = {
     TaskEvent.FAILED: TaskStatus.FAILED,
     TaskEvent.CANCELLED: TaskStatus.CANCELLED,
 }
-"""How a task goes on when its round is answered, whatever it was waiting for."""
+"""The transitions that every open task can take when its round ends."""
 TRANSITIONS: Mapping[tuple[TaskStatus, TaskEvent], TaskStatus] = {
     (TaskStatus.DISPATCHED, TaskEvent.BLOCKED): TaskStatus.WAITING,
     (TaskStatus.WAITING, TaskEvent.STARTED): TaskStatus.DISPATCHED,
@@ -130,11 +129,11 @@ TRANSITIONS: Mapping[tuple[TaskStatus, TaskEvent], TaskStatus] = {
     (TaskStatus.DONE, TaskEvent.NEXT_ROUND): TaskStatus.DISPATCHED,
     (TaskStatus.FAILED, TaskEvent.NEXT_ROUND): TaskStatus.DISPATCHED,
 }
-"""What is missing here is ignored: logs hold facts that come late or twice."""
+"""The next status after each event. Other events are ignored, since facts can come late or twice."""
 
 
 class Stage(StrEnum):
-    """Where a unit stands in the pipeline."""
+    """The stage of a unit, or of the review of a held proposal."""
 
     GENERATE = "generate"
     REVIEW = "review"
@@ -151,102 +150,95 @@ class Stage(StrEnum):
 
 
 def merge_role(terms: Terms, strategy: Strategy) -> str:
-    """The role whose workers merge by a strategy."""
+    """Return the role whose workers merge by a strategy."""
     return terms.merger if strategy is Strategy.SEMANTIC and terms.merger else MERGE_ROLE
 
 
 class _State(msgspec.Struct, frozen=True, kw_only=True):
-    """Base of the parts of a job's state: immutable, by keyword only."""
+    """Base of the structs of a job's state: immutable, by keyword only."""
 
 
-class Acceptance(_State, frozen=True, kw_only=True):
-    """The progress of a held proposal."""
-
-    held: HeldProposal
-    round: int
-    """The round in which the author made the edits."""
-    tasks: tuple[str, ...] = ()
-    """The tasks of the present step: the tester, the run of its tests, or the reviewers and the arbiter."""
-    approval: Approval | None = None
-    is_reworked: bool = False
-    """The approval is of the version before a conflict, and holds only if `held` has the same lines."""
-
-
-class TaskState(_State, frozen=True, kw_only=True):
+class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     """A task, with its latest round."""
 
     number: int = -1
-    """Of the task in its job, from 0."""
+    """The position of the task in its job, from 0."""
     task: Task
-    unit: str
-    """The unit that it works for; empty for the job's own (import, plan, check, publish)."""
-    status: TaskStatus = TaskStatus.DISPATCHED
-    deadline: int = 0
-    """When the present wait ends, in milliseconds since the epoch; below 0 until a fact has set it."""
-    mark: int = 0
-    """Rounds of the role that were answered when the deadline was set. If there are more by then, the queue
-    moves, and the task waits on."""
-    merge: MergeBegun | None = None
-    """The latest merge of this round's proposal."""
-    is_delayed: bool = False
-    """A worker has begun that merge, and can't make it now."""
-    reminders: int = 0
-    """Deadlines that have passed while that merge, or the gate, was waited for."""
-    proposed_at: int = 0
-    """When the proposal was made that is being merged, in milliseconds since the epoch. For people."""
-    strategy: Strategy | None = None
-    """How this round resolves a conflict of the one before."""
-    after_rework: tuple[Strategy, ...] = ()
-    """What that conflict leaves to try if its author can't resolve it."""
-    overtaken: int = 0
-    """Reviews, test runs and reworks that did not count, since their file changed meanwhile."""
-    result: Result | None = None
-    change: int = 0
-    """The last change when its latest round landed, or that round's own."""
-    changed: tuple[str, ...] = ()
-    """All files that it has changed."""
-    former: EarlierProposal | None = None
-    """Its latest proposal."""
-    troubles: tuple[Trouble, ...] = ()
-    """What has kept it from being done, the latest at the end."""
-    reason: str = ""
-    """Why its latest round was given up, or did not land."""
-    queued: Queued | None = None
-    """The latest time that a proposal of this round has joined the gate's queue."""
     name: str = ""
     """The task's `id` in the job file or plan."""
-    needs: tuple[str, ...] = ()
-    """The task ids of the tasks that must be done first."""
-    dependants: tuple[str, ...] = ()
-    """The task ids of the tasks that need this one."""
-    is_blocked: bool = False
-    """The task's needs have not been met, so it was never dispatched."""
-    acceptance: Acceptance | None = None
-    """Set from the moment that its proposal is held until the agent works again."""
+    unit: str
+    """The id of the task's unit; empty for the job's own tasks (import, plan, check, publish)."""
     author: str = ""
-    """The task whose held proposal this task tests or reviews."""
-    free_rounds: int = 0
-    """Rounds that don't count against the job's `max_rounds`."""
-    question: AgentQuestion | None = None
-    """Its agent's question, while that has no answer."""
-    delivered: int = 0
-    """The number of the last message that its agent has read."""
-    commands: Mapping[str, str] = {}
-    """The digests of the users' commands that it has taken, by an id of their key."""
+    """The id of the task whose held proposal this task tests or reviews."""
     turn: int = NO_TURN
-    """Counts a role's tasks without a path, to choose their partitions. No rule of the fold looks at it."""
-    usd: float = 0.0
-    """The cost that its latest proposal reported, if the job has a pull request."""
+    """Counts a role's tasks without a path, to choose their partitions. No rule of the fold reads it."""
+
+    status: TaskStatus = TaskStatus.DISPATCHED
+    suspended_by: TaskEvent | None = None
+    """The event that has kept the present round from being dispatched: see `Step.suspend`."""
+    deadline: int = 0
+    """The end of the present wait, in milliseconds since the epoch; below 0 until a fact has set it."""
+    queued: Queued | None = None
+    """The latest entry of this round's proposal in the gate's queue."""
+    troubles: tuple[Trouble, ...] = ()
+    """The causes that have delayed the task, the latest last."""
+    reason: str = ""
+    """The reason why the latest round was given up, or did not land."""
+
+    result: Result | None = None
+    former: EarlierProposal | None = None
+    """The task's latest proposal."""
+    change: int = 0
+    """The last change when the latest round landed, or that round's own."""
+    changed: tuple[str, ...] = ()
+    """All files that the task has changed."""
     overlaps: tuple[Overlap, ...] = ()
-    """Those of all its changes."""
-    votes: tuple[Ballot, ...] = ()
-    """The votes on earlier versions of its change, oldest first."""
-    reply: str = ""
-    """Its agent's final message after the latest feedback."""
-    approval: Approval | None = None
-    """The approval of its latest held proposal, until that has landed."""
+    """The overlaps of all its changes with those of other tasks."""
     weakened: tuple[CheckFinding, ...] = ()
-    """How its landed changes have weakened tests or the check."""
+    """The ways in which its landed changes have weakened tests or the check."""
+    usd: float = 0.0
+    """The cost that the latest proposal reported, if the job has a pull request."""
+    commands: Mapping[str, str] = {}
+    """The digests of the users' commands that the task has taken, by an id of their key."""
+
+    dependencies: parts.Dependencies = parts.Dependencies()
+    wait: parts.Wait = parts.Wait()
+    conflict: parts.Conflict = parts.Conflict()
+    acceptance: parts.Acceptance | None = None
+    """Set from the moment that the task's proposal is held until its agent works again."""
+    discussion: parts.Discussion = parts.Discussion()
+    conversation: parts.Conversation = parts.Conversation()
+    extra_rounds: parts.ExtraRounds = parts.ExtraRounds()
+
+    @property
+    def needs(self) -> tuple[str, ...]:
+        """The ids of the tasks that must be done first."""
+        return self.dependencies.needs
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the task was never dispatched, because its needs have not been met."""
+        return self.dependencies.is_blocked
+
+    @property
+    def merge(self) -> MergeBegun | None:
+        """The latest merge of this round's proposal."""
+        return self.conflict.merge
+
+    @property
+    def strategy(self) -> Strategy | None:
+        """The strategy by which this round resolves a conflict of the previous round."""
+        return self.conflict.strategy
+
+    @property
+    def question(self) -> AgentQuestion | None:
+        """The agent's question, while it has no answer."""
+        return self.conversation.question
+
+    @property
+    def delivered(self) -> int:
+        """The number of the last message that the agent has read."""
+        return self.conversation.delivered
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:
@@ -259,21 +251,30 @@ class TaskState(_State, frozen=True, kw_only=True):
         return self.is_blocked and self.status is TaskStatus.WAITING
 
     @property
+    def is_by_person(self) -> bool:
+        """Whether a person does the present round instead of a worker."""
+        return self.suspended_by is TaskEvent.NEEDS_PERSON or self.task.role == PERSON
+
+    @property
     def waits_for_person(self) -> bool:
         """Whether the round waits for a person, or for the void that ends the wait for a resolution."""
-        is_personal = self.strategy is Strategy.HUMAN or self.task.role == PERSON
-        is_given_up = self.status is TaskStatus.VOIDED and is_personal
+        is_given_up = self.status is TaskStatus.VOIDED and self.is_by_person
         return self.status in (TaskStatus.HUMAN, TaskStatus.ASKING) or is_given_up
+
+    def with_free_round(self) -> "TaskState":
+        """Return the task with one more round that does not count against `max_rounds`."""
+        extra = self.extra_rounds
+        return msgspec.structs.replace(self, extra_rounds=extra.updated(free=extra.free + 1))
 
 
 class Unit(_State, frozen=True, kw_only=True):
     """One file on its way through the pipeline, or one goal whose agent finds the files."""
 
     number: int = -1
-    """Of the unit in its job, from 0."""
+    """The position of the unit in its job, from 0."""
     unit_id: str
     path: str
-    """Empty: a goal."""
+    """The unit's file; empty for a goal."""
     stage: Stage
     authors: tuple[str, ...] = ()
     """The generate tasks, in order."""
@@ -283,27 +284,27 @@ class Unit(_State, frozen=True, kw_only=True):
     tester: str = ""
     """The task that writes its tests."""
     left: tuple[str, ...] = ()
-    """Tasks of rejected units that have edited its file, too: what they made of it is judged with it."""
+    """Tasks of rejected units that have also edited this file. Their edits are reviewed with this unit."""
     has_tests: bool = False
     """Whether there is a file at `test_path`."""
     untested: str = ""
-    """Why no tests of it are kept, if they were asked for."""
+    """The reason why no tests are kept, if they were asked for."""
     reviewed: int = -1
     """The change as of which its file was approved; -1: it was not."""
     tested: int = -1
     """The change as of which its tests were run; -1: they were not."""
     visits: int = 0
-    """Counts the stages gone through: names their tasks."""
+    """The number of stages entered so far, which is part of the ids of their tasks."""
     is_test: bool = False
     """Whether it is a test that is written side by side with edits."""
     reason: str = ""
 
 
 class Tally(_State, frozen=True, kw_only=True):
-    """Counts of what happened, for people."""
+    """Counts of a job's events, for reports."""
 
     changes: int = 0
-    """That have landed."""
+    """Changes that have landed."""
     proposals: Mapping[str, int] = {}
     """Rounds of edits, by what became of them: an `AnswerKind`, `merged` or `unchanged`."""
     stale_reads: int = 0
@@ -313,7 +314,7 @@ class Tally(_State, frozen=True, kw_only=True):
     resolved: Mapping[str, int] = {}
     """Conflicts that were resolved, by strategy."""
     unresolved: Mapping[str, int] = {}
-    """Tries to resolve one that failed, by strategy."""
+    """Failed attempts to resolve a conflict, by strategy."""
     approvals: int = 0
     rejections: int = 0
     tests_written: int = 0
@@ -339,103 +340,81 @@ class PrepareRun(_State, frozen=True, kw_only=True):
     """Why no stored result could be used."""
 
 
-class WorkPause(_State, frozen=True, kw_only=True):
-    """The latest pause that a worker has reported, for people."""
-
-    reason: str = ""
-    until: int = 0
-    """When it ends unless it is reported again, in milliseconds since the epoch."""
-
-
-class JobState(_State, frozen=True, kw_only=True):
-    """A job, as its log has it. Mappings are never changed in place."""
+class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
+    """A job, as folded from its log. Mappings are never changed in place."""
 
     job_id: str
     spec: JobSpec | None = None
-    status: JobStatus = JobStatus.RUNNING
     submitted_at: int = 0
-    deadline: int = 0
-    """Of the job as a whole, while it runs. As in a task's state."""
-    passed: int = 0
-    """The latest deadline that has passed. Later waits end later, also by a clock that is behind."""
+    updated_at: int = 0
+    facts: int = 0
+    trace: str = ""
+    """The W3C `traceparent` of the job's submission. No rule of the fold reads it."""
+
+    status: JobStatus = JobStatus.RUNNING
     ends_as: JobStatus | None = None
     """The status that the job will end with, once that is decided."""
     reason: str = ""
-    closes: int = 0
-    """Tries to close the job."""
-    close_deadline: int = NEVER
-    """When the latest of them is repeated, if it has not been answered."""
-    is_closed: bool = False
-    """Nothing of the job lands any more."""
+    is_cancel_requested: bool = False
+    """A user has cancelled the job, perhaps after its end was decided."""
+
     since: int = 0
     """The change that the job began on."""
     change: int = 0
-    """The last change that the job has heard of: what its tasks must see."""
+    """The last change that was reported to the job. The snapshots of its tasks must include it."""
     imported: Imported | None = None
     planned: Planned | None = None
     published: Published | None = None
+
     tasks: PersistentMap[TaskState] = msgspec.field(default_factory=PersistentMap)
-    """By id."""
+    """The tasks, by id."""
     units: PersistentMap[Unit] = msgspec.field(default_factory=PersistentMap)
-    """By id."""
-    answered: Mapping[str, int] = {}
-    """Rounds that workers have answered, by role."""
-    obstacles: Mapping[str, int] = {}
-    """Causes that kept tests from running, with the number of runs."""
+    """The units, by id."""
     open_tasks: int = 0
     open_units: int = 0
-    tally: Tally = Tally()
-    ledger: Ledger = Ledger()
-    facts: int = 0
-    updated_at: int = 0
-    deadlines: PersistentHeap = msgspec.field(default_factory=PersistentHeap)
-    """Of open tasks, with their ids. Follows from the tasks; later entries may be out of date."""
-    submission: Submission = Submission()
-    """The one that made the job."""
-    waiting: tuple[Submission, ...] = ()
-    """Submissions of this job that are not answered yet."""
-    refusal: Refusal | None = None
-    """What is wrong with the job, if it could not begin."""
-    has_preflight: bool = False
-    working: tuple[str, ...] = ()
-    """If the job limits its agents: the tasks that occupy one."""
-    queue: tuple[str, ...] = ()
-    """The tasks that wait for an agent, in order."""
-    trace: str = ""
-    """The W3C `traceparent` of its submission. No rule of the fold looks at it."""
-    is_cancel_requested: bool = False
-    """Also set if its end was decided before. For the git worker: no rule of the fold looks at it."""
-    wants_gate: bool = False
-    """The job's proposals go through the gate, if its workspace has one."""
-    publishing: str = ""
-    """The id of the latest task that publishes while the job runs."""
-    is_publish_due: bool = False
-    """A change has landed through the gate since that task was dispatched."""
-    addressed: tuple[str, ...] = ()
-    """Tasks that may need another round for a message."""
-    has_questions: bool = False
-    """If false, no task waits for an answer."""
     turns: Mapping[str, int] | None = None
     """The next turn of each role. None: the job's tasks take no turns."""
+
+    deadline: int = 0
+    """The deadline of the running job, in milliseconds since the epoch; below 0 until a fact has set it."""
+    deadlines: PersistentHeap = msgspec.field(default_factory=PersistentHeap)
+    """The deadlines of open tasks, with their ids. Entries after the first may be out of date."""
+    passed: int = 0
+    """The latest deadline that has passed. Later waits end later, also by a clock that is behind."""
+    answered: Mapping[str, int] = {}
+    """Rounds that workers have answered, by role."""
+
+    tally: Tally = Tally()
+    ledger: Ledger = Ledger()
     usd: float = 0.0
     """The cost that proposals have reported, if the job has a pull request. Failed rounds report none."""
-    remembers_votes: bool = False
-    """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
+    obstacles: Mapping[str, int] = {}
+    """Causes that kept tests from running, with the number of runs."""
     prepare_runs: tuple[PrepareRun, ...] = ()
-    """The latest runs of `prepare`. No rule of the fold looks at them."""
-    has_pauses: bool = False
-    """If false, the job gets no heartbeats, and nothing moves its deadlines."""
-    seen_at: int = 0
-    """When the orchestrator last wrote about the job's deadlines, by its clock."""
-    paused_until: int = 0
-    """The end of the latest pause by which the deadlines were moved, by the same clock."""
-    paused_ms: int = 0
-    """By how much pauses have moved the deadlines."""
-    pause: WorkPause = WorkPause()
+    """The latest runs of `prepare`. No rule of the fold reads them."""
+
+    switches: parts.Switches = parts.Switches()
+    submissions: parts.Submissions = parts.Submissions()
+    slots: parts.AgentSlots = parts.AgentSlots()
+    gate: parts.GateUse = parts.GateUse()
+    inbox: parts.Inbox = parts.Inbox()
+    pauses: parts.Pauses = parts.Pauses()
+    closing: parts.Closing = parts.Closing()
 
     def pause_reason(self, now: int) -> str:
-        """Why a worker waits at this time; empty if none does."""
-        return self.pause.reason if now < self.pause.until and not self.ended else ""
+        """Return why a worker waits at this time; empty if none does."""
+        pause = self.pauses.reported
+        return pause.reason if now < pause.until and not self.ended else ""
+
+    @property
+    def refusal(self) -> Refusal | None:
+        """The reason why the job could not begin."""
+        return self.submissions.refusal
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether nothing of the job lands any more."""
+        return self.closing.is_done
 
     @property
     def ended(self) -> bool:
@@ -450,21 +429,21 @@ class JobState(_State, frozen=True, kw_only=True):
     @property
     def is_gated(self) -> bool:
         """Whether the job's proposals go through a gate."""
-        return self.wants_gate and self.has_gate
+        return self.gate.is_wanted and self.has_gate
 
     @property
     def own_deadline(self) -> int:
-        """That of the job itself, besides those of its tasks."""
-        return self.deadline if self.status is JobStatus.RUNNING else self.close_deadline
+        """The deadline of the job itself, or of the attempt to close it."""
+        return self.deadline if self.status is JobStatus.RUNNING else self.closing.deadline
 
 
 def is_current(state: TaskState, deadline: int) -> bool:
-    """Whether the task still waits until then."""
+    """Return whether a task still waits for this deadline."""
     return state.status.is_open and state.deadline == deadline
 
 
 def restored(job: JobState, tasks: Iterable[TaskState], units: Iterable[Unit]) -> JobState:
-    """A job from its parts as they were stored, each kind in the order of its numbers."""
+    """Assemble a job from its stored tasks and units, which must be in the order of their numbers."""
     by_id = {state.task.task_id: state for state in tasks}
     return msgspec.structs.replace(
         job,

@@ -1,4 +1,4 @@
-"""One call of the job fold: the job as it is by now, and the commands that come out of it."""
+"""One call of the job's fold: the job while it changes, and the commands that result."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -10,9 +10,9 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.delay_causes import noted
+from codeconvoy.schemas.job.parts import NEVER, Discussion
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
-    NEVER,
     NO_TURN,
     TRANSITIONS,
     JobState,
@@ -28,17 +28,19 @@ from codeconvoy.schemas.job_facts import FactPayload, JobStatus, Submission
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, StrategyOverride
 from codeconvoy.schemas.persistent_map import MapBuilder
 from codeconvoy.schemas.proposals import Close, MergeTry, Terms, Unmerged, Void
-from codeconvoy.schemas.tasks import EditWork, MergeWork, ReleaseWork, Task, TestWork, Work
+from codeconvoy.schemas.tasks import MergeWork, ReleaseWork, Task, Work
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.votes import Ballot
 
 MAX_FEEDBACK = 5
 MAX_FEEDBACK_CHARS = 20_000
-"""So many reasons, and so much of each, travel with a task: it must fit into a record."""
+"""The number and length of the reasons that a task carries. The task must fit into a record."""
 MAX_END_CHARS = 10_000
-"""Of the reason that a job ends with: it goes into the job's last fact."""
+"""The length of the reason that a job ends with, which goes into its last fact."""
 MAX_OVERTAKEN = 8
 """Rounds of a review, test run or rework that don't count, since its file changed meanwhile."""
+_WAITS_FOR_TASKS = (TaskStatus.WAITING, TaskStatus.HELD)
+"""These statuses have no deadline: those of other tasks limit the wait."""
 
 
 class Dispatch(NamedTuple):
@@ -79,11 +81,12 @@ Command = Dispatch | Propose | Say | AnswerSubmission | StartFollowUp
 
 
 class Step:
-    """A job while a fact is folded. Never seen outside of that call."""
+    """A mutable job, which exists only while one fact is folded."""
 
     def __init__(self, job: JobState) -> None:
+        self.before = job
         self.job = job
-        """Plain fields are changed here; what follows is put into it in the end."""
+        """The job so far. Its tasks, units, deadlines and counts are out of date until `finish`."""
         self.commands: list[Command] = []
         self.tasks, self.units = MapBuilder(job.tasks), MapBuilder(job.units)
         self.deadlines, self.tally = job.deadlines, job.tally
@@ -92,7 +95,7 @@ class Step:
         """The dependants of the tasks and units that have ended in this step."""
 
     def finish(self, **fields: Any) -> tuple[JobState, tuple[Command, ...]]:
-        """The folded job, with these fields too, and the commands."""
+        """Return the folded job, with these fields replaced, and the commands."""
         while (first := self.deadlines.first) is not None and not is_current(self.tasks[first[1]], first[0]):
             self.deadlines = self.deadlines.without_first()
         job = msgspec.structs.replace(
@@ -109,7 +112,7 @@ class Step:
 
     @property
     def spec(self) -> JobSpec:
-        """What was asked for."""
+        """The job's spec."""
         assert self.job.spec is not None, "a job without a spec is not folded"
         return self.job.spec
 
@@ -124,9 +127,13 @@ class Step:
 
     @property
     def no_deadline_yet(self) -> int:
-        """In place of a deadline until a fact sets it. Another number for each fact, so that each wait that
-        begins is seen."""
+        """The placeholder for a deadline. It differs for each fact, so that each new wait is noticed."""
         return self.job.facts - NEVER
+
+    def restart_deadline(self) -> None:
+        """Give a running job its whole time again, since a wait for a person does not count against it."""
+        if self.job.status is JobStatus.RUNNING:
+            self.change(deadline=self.no_deadline_yet)
 
     def ends(self, status: JobStatus, reason: str) -> None:
         """Decide how the job will end, once."""
@@ -144,7 +151,7 @@ class Step:
         self.open_units += (not unit.stage.ended) - (before is not None and not before.stage.ended)
         if unit.stage.ended:
             for task_id in filter(None, (*unit.authors, unit.tester)):
-                self.affected += self.tasks[task_id].dependants
+                self.affected += self.tasks[task_id].dependencies.dependants
 
     # Tasks --------------------------------------------------------------------------------------
 
@@ -158,7 +165,7 @@ class Step:
         was_open = before is not None and before.status.is_open
         self.open_tasks += state.status.is_open - was_open
         if not state.status.is_open:
-            self.affected += state.dependants
+            self.affected += state.dependencies.dependants
         if state.status.is_open and (before is None or before.deadline != state.deadline):
             self.deadlines = self.deadlines.pushed((state.deadline, task_id))
 
@@ -171,12 +178,14 @@ class Step:
         return turn
 
     def move(self, state: TaskState, event: TaskEvent, **fields: Any) -> TaskState | None:
-        """Take a task where the table has it, with these fields too; None if it ignores what has happened.
-        If the task is open then, its wait begins anew."""
+        """Apply `TRANSITIONS` to a task, and replace these fields. Return None if the event is ignored.
+
+        If the task is open afterwards, it gets a new deadline.
+        """
         status = TRANSITIONS.get((state.status, event))
         if status is None:
             return None
-        deadline = self.no_deadline_yet if status.is_open else 0
+        deadline = NEVER if status in _WAITS_FOR_TASKS else self.no_deadline_yet if status.is_open else 0
         moved = msgspec.structs.replace(state, status=status, deadline=deadline, **fields)
         self.put_task(moved)
         return moved
@@ -234,9 +243,11 @@ class Step:
             veto = Ballot(
                 voter=earlier.rejected_by, approved=False, comments=earlier.rejection, is_arbiter=True
             )
-            state = msgspec.structs.replace(state, changed=earlier.changed, votes=(veto,) * bool(veto.voter))
+            discussion = Discussion(votes=(veto,) * bool(veto.voter))
+            state = msgspec.structs.replace(state, changed=earlier.changed, discussion=discussion)
             if earlier.is_done:
-                self.move(state, TaskEvent.LANDED, change=self.job.change, delivered=task.last_message)
+                conversation = state.conversation.updated(delivered=task.last_message)
+                self.move(state, TaskEvent.LANDED, change=self.job.change, conversation=conversation)
                 return
         self.put_task(state)
         self.commands.append(Dispatch(state.task))
@@ -245,44 +256,76 @@ class Step:
         """Dispatch the first round of a task to the service role that handles its kind."""
         self.send(task_id, kind_of(work).role, path, work, unit=unit)
 
-    def send_again(self, state: TaskState, why: str, strategy: Strategy | None = None) -> None:
-        """Dispatch the next round of a task, with the reason why the last one was not enough."""
-        self.count(reworks=1)
-        state = self._next_round(state, why)
-        again = self.move(state, TaskEvent.NEXT_ROUND, merge=None, strategy=strategy, result=None, reason=why)
-        if again is not None and strategy is Strategy.LAST_WRITER_WINS:
-            again = self.move(again, TaskEvent.MERGE_BEGUN, reminders=0)
-        assert again is not None, "no round is begun before the last one was answered"
-        self.commands.append(Dispatch(task_for_worker(again)))
+    def send_again(self, state: TaskState, why: str | None, strategy: Strategy | None = None) -> None:
+        """Dispatch the next round of a task: with the reason why it is needed or, if None, for messages."""
+        self._dispatch_round(_in_next_round(state), why, strategy)
 
-    def send_messages(self, state: TaskState) -> None:
-        """Dispatch the next round of a task for its new messages."""
-        if state.status is not TaskStatus.FAILED:  # the agent has dealt with all earlier feedback
+    def suspend(self, state: TaskState, reason: TaskEvent, /, **fields: Any) -> TaskState:
+        """Have a task wait in an open round that no worker gets, and replace these fields.
+
+            reason         the task waits for          the wait ends with
+            BLOCKED        its needs, or a free agent  `resume`
+            ASKED          an answer to its question   `resume`
+            HELD           the review of its proposal  `resume` after a rejection, or the proposal's release
+            NEEDS_PERSON   a conflict's resolution     the outcome of that person's proposal
+
+        A blocked task keeps its round, whose dispatch was removed. For the other reasons a round has just
+        ended, so the next one is opened: deadlines and voids need an open round to refer to.
+        """
+        if reason is not TaskEvent.BLOCKED:
+            state = _in_next_round(state)
+        suspended = self.move(state, reason, suspended_by=reason, **fields)
+        assert suspended is not None, f"a task that is {state.status} can't be suspended"
+        return suspended
+
+    def resume(self, state: TaskState, feedback: str | None = None) -> None:
+        """Dispatch the round in which a task is suspended. Its agent sees what has landed in the meantime."""
+        if state.suspended_by is not TaskEvent.BLOCKED:
+            self._dispatch_round(state, feedback)
+            return
+        task = msgspec.structs.replace(state.task, after=self.job.change)
+        self.move(state, TaskEvent.STARTED, task=task, suspended_by=None)
+        self.commands.append(Dispatch(task))
+
+    def ask_person(self, state: TaskState, why: str) -> None:
+        """Let a person resolve a task's conflict, in a round of its own."""
+        conflict = state.conflict.updated(strategy=Strategy.HUMAN)
+        state = self.suspend(state, TaskEvent.NEEDS_PERSON, conflict=conflict, result=None, reason=why)
+        self.put_task(self._briefed(state, why))
+
+    def _dispatch_round(self, state: TaskState, why: str | None, strategy: Strategy | None = None) -> None:
+        if why is not None:
+            self.count(reworks=1)
+        elif state.status is not TaskStatus.FAILED:  # the agent has dealt with all earlier feedback
             work = msgspec.structs.replace(state.task.work, feedback=())
             terms = msgspec.structs.replace(state.task.terms, has_failed_check=False, was_questioned=False)
             task = msgspec.structs.replace(state.task, work=work, terms=terms)
             state = msgspec.structs.replace(state, task=task)
-        state = self._next_round(state, None)
-        self.move(state, TaskEvent.NEXT_ROUND, merge=None, strategy=None, result=None, reason="", troubles=())
-        self.commands.append(Dispatch(state.task))
-
-    def ask_person(self, state: TaskState, why: str) -> None:
-        """Let a person resolve a task's conflict, in a round of its own."""
-        state = self._next_round(state, why)
-        self.move(state, TaskEvent.NEEDS_PERSON, strategy=Strategy.HUMAN, result=None, reason=why)
-
-    def _next_round(self, state: TaskState, why: str | None) -> TaskState:
-        task, work = state.task, state.task.work
-        if why is not None and isinstance(work, EditWork | TestWork):
-            feedback = (*work.feedback, why[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
-            work = msgspec.structs.replace(work, feedback=feedback)
-        task = msgspec.structs.replace(
-            task, round=task.round + 1, after=self.job.change, former=state.former, work=work
+        again = self.move(
+            self._briefed(state, why),
+            TaskEvent.NEXT_ROUND,
+            suspended_by=None,
+            conflict=state.conflict.updated(merge=None, strategy=strategy),
+            result=None,
+            reason=why or "",
+            troubles=() if why is None else state.troubles,
         )
+        if again is not None and strategy is Strategy.LAST_WRITER_WINS:
+            again = self.move(again, TaskEvent.MERGE_BEGUN, wait=again.wait.updated(reminders=0))
+        assert again is not None, "no round is begun before the last one was answered"
+        self.commands.append(Dispatch(task_for_worker(again)))
+
+    def _briefed(self, state: TaskState, why: str | None) -> TaskState:
+        """Return a task whose new round has the feedback, the earlier proposal and the newest snapshot."""
+        task, work = state.task, state.task.work
+        if why is not None and kind_of(work).is_authored:
+            feedback = (*task.feedback, why[:MAX_FEEDBACK_CHARS])[-MAX_FEEDBACK:]
+            work = msgspec.structs.replace(work, feedback=feedback)
+        task = msgspec.structs.replace(task, after=self.job.change, former=state.former, work=work)
         return self._with_last_round(msgspec.structs.replace(state, task=task, queued=None, acceptance=None))
 
     def _with_last_round(self, state: TaskState) -> TaskState:
-        """The task, with terms that name its last round."""
+        """Return the task with terms that state whether this is its last round."""
         terms = msgspec.structs.replace(state.task.terms, is_last_round=not self.can_retry(state))
         return msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, terms=terms))
 
@@ -294,16 +337,19 @@ class Step:
             self.put_task(state)
         return state
 
-    def can_retry(self, state: TaskState) -> bool:
-        """Whether a task has rounds left. A job whose end is decided only publishes."""
-        kind = kind_of(state.task.work)
+    def last_round(self, state: TaskState) -> int:
+        """Return the last round that a task may begin; 0: none. A job whose end is decided only publishes."""
+        kind, extra = kind_of(state.task.work), state.extra_rounds
         if state.is_blocked or (self.job.ends_as is not None and not kind.survives_cancel):
-            return False
-        more = kind.extra_rounds + state.free_rounds + min(state.overtaken, MAX_OVERTAKEN)
-        return state.task.round < self.spec.max_rounds + more
+            return 0
+        return self.spec.max_rounds + kind.extra_rounds + extra.free + min(extra.overtaken, MAX_OVERTAKEN)
+
+    def can_retry(self, state: TaskState) -> bool:
+        """Return whether another round may follow a task's present one."""
+        return state.task.round < self.last_round(state)
 
     def void(self, state: TaskState) -> None:
-        """Ask for the end of a round, which only its answer brings about."""
+        """Ask `proposals` to end a round. The round stays open until that is answered."""
         void = Void(reason=state.reason[:MAX_REASON_CHARS], is_retryable=True)
         self.commands.append(Propose(state.task.task_id, state.task.round, void))
 
@@ -325,30 +371,24 @@ class Step:
         """Sort tasks, the highest priority first. Tasks of equal priority keep their order."""
         return tuple(sorted(task_ids, key=lambda task_id: -self.tasks[task_id].task.priority))
 
-    def hold(self, task_id: str) -> None:
-        """Let a task whose dispatch was removed wait, without a deadline of its own."""
-        waiting = self.move(self.tasks[task_id], TaskEvent.BLOCKED)
-        assert waiting is not None, "the task was dispatched in this step"
-        self.put_task(msgspec.structs.replace(waiting, deadline=NEVER))
-
-    def release(self, task_id: str) -> bool:
-        """Dispatch a task if it still waits. Its agent sees what has landed in the meantime."""
-        state = self.tasks[task_id]
-        task = msgspec.structs.replace(state.task, after=self.job.change)
-        if self.move(state, TaskEvent.STARTED, task=task) is None:
-            return False
-        self.commands.append(Dispatch(task))
-        return True
-
     def abandon(self, task_id: str) -> None:
         """Void a waiting task, because its job is ending."""
         if (voided := self.move(self.tasks[task_id], TaskEvent.GIVEN_UP, reason=self.job.reason)) is not None:
             self.void(voided)
 
 
+def _in_next_round(state: TaskState) -> TaskState:
+    return msgspec.structs.replace(
+        state, task=msgspec.structs.replace(state.task, round=state.task.round + 1)
+    )
+
+
 def task_for_worker(state: TaskState) -> Task:
-    """A task as its worker gets it: the merge of its proposal, if that is waited for. If its last proposal is
-    accepted, or is to land over whatever has changed, a merge worker proposes it again."""
+    """Return the task that a worker gets for the present round.
+
+    That is a merge worker's task if the round's proposal is being merged, is accepted, or is to overwrite
+    other changes.
+    """
     task, former, begun = state.task, state.task.former, state.merge
     if begun is not None and state.status is TaskStatus.MERGING:
         return msgspec.structs.replace(
@@ -375,10 +415,10 @@ def task_for_worker(state: TaskState) -> Task:
 
 
 def strategies_for(overrides: Sequence[StrategyOverride], path: str) -> tuple[Strategy, ...]:
-    """How conflicts of a file are resolved by the first override that matches; none: as in the whole job."""
+    """Return the strategies of the first override that matches a file; empty if none does."""
     return next((one.strategies for one in overrides if matches([one.glob], path)), ())
 
 
 def more(counts: Mapping[str, int], name: str) -> Mapping[str, int]:
-    """The counts with one more of this name."""
+    """Return the counts with this one increased."""
     return {**counts, name: counts.get(name, 0) + 1}

@@ -3,18 +3,19 @@
 A running agent reads its messages from the projection, and its result names the last one that it has read. If
 a later one is left when the task's unit ends, the task gets another round.
 
-A question ends its round. The task then waits in a round that is not dispatched yet, and occupies no agent.
+A question ends its round. The task is then suspended, and occupies no agent.
 """
+
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.needs import follow_needs
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import JobStatus, MessageSent
+from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.messages import (
     MAX_QUESTION_CHARS,
     MAX_QUESTIONS,
@@ -73,7 +74,8 @@ def _append(state: TaskState, text: str, by: str) -> TaskState:
     while messages[0].number <= state.delivered and sum(map(_size, messages)) > MAX_UNREAD_BYTES:
         messages = messages[1:]
     work = replace(state.task.work, messages=messages)
-    return replace(state, task=replace(state.task, work=work), question=None)
+    conversation = state.conversation.updated(question=None)
+    return replace(state, task=replace(state.task, work=work), conversation=conversation)
 
 
 def _size(message: UserMessage) -> int:
@@ -90,23 +92,29 @@ def on_message(step: Step, state: TaskState, sent: MessageSent) -> None:
     step.put_task(state)
     if state.status is TaskStatus.ASKING:
         end_wait(step, state)
-    elif sent.task_id not in step.job.addressed:
-        step.change(addressed=(*step.job.addressed, sent.task_id))
+    elif sent.task_id not in step.job.inbox.addressed:
+        step.change(inbox=step.job.inbox.updated(addressed=(*step.job.inbox.addressed, sent.task_id)))
 
 
 def deliver_messages(step: Step) -> None:
     """Start another round of each task whose unit has ended without its latest message."""
-    ended = [one for one in step.job.addressed if step.units[step.tasks[one].unit].stage.ended]
+    ended = [one for one in step.job.inbox.addressed if step.units[step.tasks[one].unit].stage.ended]
     if not ended or step.job.ends_as is not None:
         return
-    step.change(addressed=tuple(one for one in step.job.addressed if one not in ended))
+    _mark_delivered(step, ended)
     for task_id in ended:
         state = step.tasks[task_id]
         if state.unread and state.status in (TaskStatus.DONE, TaskStatus.FAILED):
             unit = step.units[state.unit]
             # A follow-up is new work, so it has all of its rounds again.
-            step.send_messages(replace(state, free_rounds=state.task.round))
+            extra_rounds = state.extra_rounds.updated(free=state.task.round)
+            step.send_again(replace(state, extra_rounds=extra_rounds), why=None)
             step.put_unit(unit, stage=Stage.GENERATE, tasks=unit.authors, visits=unit.visits + 1, reason="")
+
+
+def _mark_delivered(step: Step, task_ids: Sequence[str]) -> None:
+    inbox = step.job.inbox
+    step.change(inbox=inbox.updated(addressed=tuple(one for one in inbox.addressed if one not in task_ids)))
 
 
 def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
@@ -114,28 +122,28 @@ def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
     task, work = state.task, state.task.work
     assert isinstance(work, EditWork), "only authors ask"
     question = AgentQuestion(number=work.questions + 1, text=asked.question[:MAX_QUESTION_CHARS])
-    state = replace(state, free_rounds=state.free_rounds + 1, troubles=(), reason="")
-    if state.unread and task.task_id in step.job.addressed and step.job.ends_as is None:
-        step.change(addressed=tuple(one for one in step.job.addressed if one != task.task_id))
-        step.send_messages(state)  # the message may settle the question
+    state = replace(state.with_free_round(), troubles=(), reason="")
+    asking = replace(state, conversation=state.conversation.updated(question=question))
+    if state.unread and task.task_id in step.job.inbox.addressed and step.job.ends_as is None:
+        _mark_delivered(step, [task.task_id])
+        step.send_again(state, why=None)  # the message may settle the question
     elif step.job.ends_as is not None or question.number > MAX_QUESTIONS:
-        _leave_unanswered(step, replace(state, question=question))
+        _leave_unanswered(step, asking)
     else:
-        task = replace(task, round=task.round + 1, work=replace(work, questions=question.number))
-        step.move(state, TaskEvent.ASKED, task=task, question=question, merge=None, strategy=None)
-        step.change(has_questions=True)
+        task = replace(task, work=replace(work, questions=question.number))
+        step.suspend(replace(asking, task=task), TaskEvent.ASKED, conflict=state.conflict.cleared())
+        step.change(inbox=step.job.inbox.updated(has_questions=True))
 
 
 def end_wait(step: Step, state: TaskState) -> None:
-    """Dispatch the round in which a task has waited for an answer."""
-    if step.job.status is JobStatus.RUNNING:
-        step.change(deadline=step.no_deadline_yet)  # the wait for a person does not use up the job's time
-    step.send_messages(replace(state, task=replace(state.task, round=state.task.round - 1)))
+    """Resume a task that has waited for an answer."""
+    step.restart_deadline()
+    step.resume(state)
 
 
 def give_up_questions(step: Step) -> None:
     """End the tasks that ask, if the job is ending, or has nothing else to do and does not wait."""
-    if not step.job.has_questions:
+    if not step.job.inbox.has_questions:
         return
     active = (one for one in step.tasks.values() if one.status.is_open and not one.is_blocked)
     if step.job.ends_as is None and (step.spec.human.waits or any(one.question is None for one in active)):
@@ -143,8 +151,7 @@ def give_up_questions(step: Step) -> None:
     for state in list(step.tasks.values()):
         if state.status is TaskStatus.ASKING:
             _leave_unanswered(step, state)
-    step.change(has_questions=False)
-    follow_needs(step, step.job)
+    step.change(inbox=step.job.inbox.updated(has_questions=False))
 
 
 def _leave_unanswered(step: Step, state: TaskState) -> None:

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.acceptance import advance_acceptance
 from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.review_held import advance_held
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp, Step
@@ -69,5 +69,5 @@ def _vote(step: Step, vote: VoteCast) -> None:
     if step.job.ended or (state := on_vote_cast(step, vote)) is None:
         remedy = "It may be decided already: see `convoy task show`"
         raise BadInput("task_id", f"task {vote.task_id} does not wait for a decision", remedy)
-    advance_acceptance(step, state.author)
+    advance_held(step, state.author)
     advance(step, state.unit)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
-from codeconvoy.schemas.job_facts import JobStatus, VoteCast
+from codeconvoy.schemas.job_facts import VoteCast
 from codeconvoy.schemas.results import Reviewed
 from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import MAX_BALLOT_CHARS, PERSON, Ballot
@@ -79,6 +79,5 @@ def on_vote_cast(step: Step, fact: VoteCast) -> TaskState | None:
         person=fact.person[:MAX_VOTER_CHARS],
     )
     step.count(approvals=fact.approved, rejections=not fact.approved)
-    if step.job.status is JobStatus.RUNNING:
-        step.change(deadline=step.no_deadline_yet)  # the wait for a person does not use up the job's time
+    step.restart_deadline()
     return step.move(state, TaskEvent.LANDED, result=vote)

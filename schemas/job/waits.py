@@ -8,8 +8,9 @@ written again.
 from collections.abc import Iterator
 from itertools import islice
 
+from codeconvoy.schemas.job.parts import NEVER
 from codeconvoy.schemas.job.pauses import find_pause, next_beat, on_fleet_paused
-from codeconvoy.schemas.job.state import NEVER, JobState, TaskState, TaskStatus, is_current
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus, is_current
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import (
     DeadlinePassed,
@@ -22,16 +23,18 @@ from codeconvoy.schemas.job_facts import (
 from codeconvoy.schemas.job_spec import JobSpec
 
 GRACE_SECONDS = 30
-"""What a round may take beyond its task's deadline; and how long until an unanswered question is repeated."""
+"""The time that a round may exceed its deadline, and after which a void or a close is repeated."""
 MAX_DOUBLINGS = 10
-"""Of the wait for a merge."""
+"""The number of times that the wait for a merge or for the gate doubles."""
 ROUNDS_AT_ONCE = 500
-"""Whose deadline is set by one fact."""
+"""The number of rounds whose deadline one fact can set."""
 
 
 def next_wait(job: JobState) -> int | None:
-    """When facts are due next, in milliseconds since the epoch. Below 0, and another number each time, if a
-    wait has begun."""
+    """Return when facts are due next, in milliseconds since the epoch.
+
+    If a wait has no deadline yet, the number is negative, and differs for each such wait.
+    """
     if job.ended or job.spec is None:
         return None
     first = job.deadlines.first[0] if job.deadlines.first is not None else NEVER
@@ -40,13 +43,13 @@ def next_wait(job: JobState) -> int | None:
 
 
 def next_look(job: JobState) -> int | None:
-    """When `timed_facts` is to be called next: as `next_wait`, or earlier for a heartbeat."""
+    """Return when to call `timed_facts` next: at `next_wait`, or earlier for a heartbeat."""
     wait = next_wait(job)
     return None if wait is None else min(wait, next_beat(job))
 
 
 def timed_facts(job: JobState, now: int) -> list[FactPayload]:
-    """All facts that time brings about: a pause that has ended, then `due_facts`; or else a heartbeat."""
+    """Return the facts that are due: a pause that has ended, then `due_facts`, or else a heartbeat."""
     if (wait := next_wait(job)) is None:
         return []
     if (pause := find_pause(job, wait, now)) is not None:
@@ -56,19 +59,14 @@ def timed_facts(job: JobState, now: int) -> list[FactPayload]:
 
 
 def due_facts(job: JobState, now: int) -> Iterator[TaskDispatched | DeadlinePassed]:
-    """Facts that set the deadlines of waits that have begun, and that end those whose deadline has passed.
-
-    Args:
-        job: as its log has it.
-        now: milliseconds since the epoch.
-    """
+    """Yield the facts that set missing deadlines, and those that end waits whose deadline has passed."""
     spec = job.spec
     if job.ended or spec is None:
         return
     begin = max(now, job.passed)
     if job.own_deadline <= now:
         is_running = job.status is JobStatus.RUNNING
-        round_, seconds = (0, spec.deadline_seconds) if is_running else (job.closes, GRACE_SECONDS)
+        round_, seconds = (0, spec.deadline_seconds) if is_running else (job.closing.attempts, GRACE_SECONDS)
         if job.own_deadline < 0:
             yield TaskDispatched(task_id="", round=round_, deadline=begin + 1000 * seconds)
         else:
@@ -78,7 +76,7 @@ def due_facts(job: JobState, now: int) -> Iterator[TaskDispatched | DeadlinePass
         state = job.tasks[task_id]
         round_ = state.task.round
         if is_current(state, deadline) and deadline < 0:
-            seconds = _patience(spec, state)
+            seconds = _timeout_of(spec, state)
             begun.setdefault(seconds, []).append(DispatchedRound(task_id=task_id, round=round_))
         elif is_current(state, deadline):
             yield DeadlinePassed(task_id=task_id, round=round_)
@@ -91,13 +89,13 @@ def due_facts(job: JobState, now: int) -> Iterator[TaskDispatched | DeadlinePass
             )
 
 
-def _patience(spec: JobSpec, state: TaskState) -> int:
-    """Seconds that a task may stay in its status. A merge is asked for again, less and less often."""
+def _timeout_of(spec: JobSpec, state: TaskState) -> int:
+    """Return the seconds that a task may stay in its status. Reminders come at growing intervals."""
     match state.status:
         case TaskStatus.DISPATCHED:
             return spec.round_seconds + GRACE_SECONDS
         case TaskStatus.MERGING | TaskStatus.QUEUED:
-            return (spec.round_seconds + GRACE_SECONDS) << min(state.reminders, MAX_DOUBLINGS)
+            return (spec.round_seconds + GRACE_SECONDS) << min(state.wait.reminders, MAX_DOUBLINGS)
         case TaskStatus.HUMAN | TaskStatus.ASKING:
             return spec.human.deadline_seconds
         case _:

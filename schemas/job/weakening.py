@@ -14,7 +14,7 @@ def after_failed_check(state: TaskState) -> TaskState:
 
 def questioned(state: TaskState) -> TaskState:
     """Return a task that gets a free round to restore what it has weakened, or to give its reason."""
-    return replace(_with_terms(state, was_questioned=True), free_rounds=state.free_rounds + 1)
+    return _with_terms(state, was_questioned=True).with_free_round()
 
 
 def weakening_feedback(answer: Answer) -> str:

@@ -472,8 +472,8 @@ def test_real_agents_go_on_after_a_usage_limit_without_losing_a_round(place: Pla
     ]
     job_id = fleet.submit(place.job(*tasks, max_rounds=1))
     until(lambda: waiting_agents() == len(refused) == 2, fleet.logs)
-    job = until(lambda: (found := fleet.job(job_id)) and found.paused_ms and found, "the job is paused")
-    assert "usage limit reached, next call at" in job.pause.reason
+    job = until(lambda: (found := fleet.job(job_id)) and found.pauses.total_ms and found, "the job is paused")
+    assert "usage limit reached, next call at" in job.pauses.reported.reason
     assert len(refused) == 2
     is_raised.set()
     assert fleet.end(fleet.begin("retry", job_id, "-o", "json")).json()["status"] == "succeeded", fleet.logs()

@@ -148,7 +148,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     ),
     "quorum of one": FleetBug(
         {
-            "codeconvoy.schemas.job.acceptance.decide": lambda ballots, quorum, _, is_vetoed: decide(
+            "codeconvoy.schemas.job.review.decide": lambda ballots, quorum, _, is_vetoed: decide(
                 ballots, min(quorum, 1), False
             )
         },

@@ -137,8 +137,9 @@ def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
     reason = after.pause_reason(after.updated_at)
     if reason and (before is None or before.pause_reason(after.updated_at) != reason):
         yield f"paused: {plain(reason)}"
-    if before is not None and before.pause == after.pause and after.paused_ms > before.paused_ms:
-        length = duration((after.paused_ms - before.paused_ms) / 1000)
+    old, new = (before or after).pauses, after.pauses
+    if old.reported == new.reported and new.total_ms > old.total_ms:
+        length = duration((new.total_ms - old.total_ms) / 1000)
         yield f"the fleet was interrupted; all deadlines are {length} later"
 
 

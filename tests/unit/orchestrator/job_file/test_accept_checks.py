@@ -40,6 +40,12 @@ def test_a_mistake_is_refused(accept: dict[str, Any], field: str, reason: str) -
     assert reason in bad.reason
 
 
+def test_a_job_for_a_coding_agent_needs_no_pipeline() -> None:
+    spec = as_spec({"repository": "/r", "tasks": [{"role": "codex", "goal": "g"}]})
+    assert [*problems(spec, load_roles()), *accept_warnings(spec)] == []
+    assert roles_asked(spec) == ("codex",)
+
+
 def test_every_role_but_the_person_gets_a_worker() -> None:
     spec = job(
         accept={"tester": "aider", "reviewers": ["codex", "reviewer"], "arbiter": "human"},
@@ -55,6 +61,10 @@ def test_every_role_but_the_person_gets_a_worker() -> None:
     [
         ({"pipeline": {"review": ["lint-reviewer"], "test": []}}, "set accept.reviewers"),
         ({"pipeline": {"review": [], "test": ["api-tester"]}}, "set accept.tester"),
+        (
+            {"tasks": [{"role": "codex"}, {"role": "isort", "path": "a.py"}], "pipeline": {"test": []}},
+            "set accept.reviewers",
+        ),
         ({"accept": {"tester": "codex"}}, "without being run"),
         ({"accept": {"reviewers": ["codex"], "arbiter": "human"}}, "never asked"),
     ],

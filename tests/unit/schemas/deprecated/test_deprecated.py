@@ -5,6 +5,7 @@ import subprocess
 import sys
 from dataclasses import replace
 from importlib import import_module
+from operator import attrgetter
 
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
@@ -15,6 +16,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.job_json import parse_json
 from codeconvoy.orchestrator.job_file.job_yaml import parse
 from codeconvoy.schemas.deprecated.modules import MOVED, current_names
+from codeconvoy.schemas.deprecated.state_fields import MOVED_FIELDS
+from codeconvoy.schemas.job import state as job_state
 from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
 
@@ -65,6 +68,15 @@ def test_each_moved_module_has_the_names_of_its_successor(old):
     for name, value in vars(import_module(f"codeconvoy.{new}")).items():
         if name[0] != "_" and f"codeconvoy.{new}.{name}" not in sys.modules:
             assert getattr(module, name) is value
+
+
+@pytest.mark.parametrize(
+    ("name", "old"), [(name, old) for name, moved in MOVED_FIELDS.items() for old in moved]
+)
+def test_a_moved_field_of_a_state_can_be_passed_and_read(name, old):
+    required = {"job_id": "j"} if name == "JobState" else {"task": None, "unit": ""}
+    state = getattr(job_state, name)(**required, **{old: "value"})
+    assert getattr(state, old) == attrgetter(MOVED_FIELDS[name][old])(state) == "value"
 
 
 def test_old_metrics_follow_their_successors():

@@ -113,7 +113,7 @@ def test_the_next_change_of_a_task_starts_without_votes():
     world.writes(world.one(ReleaseWork), "a.py")
     cast(world, MessageSent(task_id=task.task_id, text="More", by="me"))
     assert world.state.tasks[task.task_id].status.is_open
-    assert world.state.tasks[task.task_id].votes == ()
+    assert world.state.tasks[task.task_id].discussion.votes == ()
 
 
 @pytest.mark.parametrize("is_retry", [True, False])

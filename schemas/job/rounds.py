@@ -1,0 +1,307 @@
+"""Handles the outcome of a round: the task is done, gets another round, waits for a person, or fails."""
+
+import msgspec
+
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.cost import round_cost
+from codeconvoy.schemas.job.deadlines import current
+from codeconvoy.schemas.job.earlier_votes import after_round
+from codeconvoy.schemas.job.ends import end_by_budget
+from codeconvoy.schemas.job.gate import check_feedback, conflict_advice
+from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight
+from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.replies import refuse
+from codeconvoy.schemas.job.review_held import advance_held, on_held
+from codeconvoy.schemas.job.stages import advance
+from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
+from codeconvoy.schemas.job.step import Step, more, strategies_for
+from codeconvoy.schemas.job.talk import on_asked
+from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import (
+    JobStatus,
+    RoundAnswered,
+)
+from codeconvoy.schemas.results import (
+    Asked,
+    Checked,
+    Imported,
+    Planned,
+    Published,
+    Result,
+    Reviewed,
+    Tested,
+    Worked,
+)
+from codeconvoy.schemas.tasks import EarlierProposal, TestWork
+from codeconvoy.schemas.votes import PERSON
+
+
+def on_answered(step: Step, fact: RoundAnswered) -> None:
+    """End a round with the outcome that `proposals` has reported."""
+    state, answer = current(step, fact.task_id, fact.round), fact.answer
+    if state is None:
+        return
+    job, has_landed = step.job, answer.kind is AnswerKind.LANDED
+    _count_proposal(step, state, fact)
+    state = _count_cost(step, state, fact)
+    step.change(change=max(job.change, answer.change))
+    if state.waits_for_person:
+        step.restart_deadline()
+    if has_landed or state.status is not TaskStatus.VOIDED:  # else no worker has answered
+        step.change(answered=more(job.answered, state.task.role))
+    for tried in answer.tried or (state.merge.tried if state.merge else ()):
+        _count_strategy(step, tried.strategy, is_resolved=False)
+    if fact.proposal >= 0 and (fact.changed or not has_landed):
+        former = EarlierProposal(proposal=fact.proposal, has_landed=has_landed)
+        state = msgspec.structs.replace(state, former=former)
+    if isinstance(fact.result, Worked | Asked) and fact.result.delivered > state.delivered:
+        conversation = state.conversation.updated(delivered=fact.result.delivered)
+        state = msgspec.structs.replace(state, conversation=conversation)
+    state = after_round(state, fact)
+    if has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:
+        on_asked(step, state, fact.result)
+    elif has_landed:
+        _on_landed(step, state, fact)
+    elif answer.check_output or answer.weakened:
+        (_on_weakened if answer.weakened else _on_check_failed)(step, state, answer)
+    elif answer.kind is AnswerKind.HELD:
+        for strategy in filter(None, (state.strategy, state.merge.merge.strategy if state.merge else None)):
+            _count_strategy(step, strategy, is_resolved=True)
+        on_held(step, state, answer)
+    else:
+        _on_not_landed(step, state, answer)
+    advance_held(step, state.author)
+
+
+def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
+    """Count what became of a round, if it was to edit files."""
+    outcome = str(fact.answer.kind)
+    if fact.merged_by is not None:
+        outcome = "merged"
+    elif fact.answer.kind is AnswerKind.LANDED and not fact.changed:
+        outcome = "unchanged"
+    tally = step.tally
+    is_edit = bool(fact.changed) or kind_of(state.task.work).result is Worked
+    step.tally = msgspec.structs.replace(
+        tally,
+        proposals=more(tally.proposals, outcome) if is_edit else tally.proposals,
+        stale_reads=tally.stale_reads + len(fact.answer.stale),
+        rules=tuple(sorted({*tally.rules, *fact.rules})),
+    )
+
+
+def _count_cost(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:
+    """Add up what rounds have cost. Only a job with a budget has a ledger, but each pull request needs it."""
+    if step.spec.pull_request is None or fact.usage is None:
+        return state
+    author_usd = step.tasks[state.author].usd if state.author else 0.0
+    if (usd := round_cost(state, fact.usage, author_usd)) is None:
+        return state
+    step.change(usd=step.job.usd + usd)
+    return msgspec.structs.replace(state, usd=fact.usage.cost_usd)
+
+
+def _count_strategy(step: Step, strategy: Strategy, *, is_resolved: bool) -> None:
+    tally = step.tally
+    if is_resolved:
+        step.tally = msgspec.structs.replace(tally, resolved=more(tally.resolved, strategy))
+    else:
+        step.tally = msgspec.structs.replace(tally, unresolved=more(tally.unresolved, strategy))
+
+
+def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
+    """Record what a round has landed, and end its task if the result is the expected one."""
+    work, result, changed = state.task.work, fact.result, fact.changed
+    if result is None and kind_of(work).result is Worked:
+        # The first answer was lost: its own file, at least, is to be judged.
+        result, changed = Worked(), tuple(filter(None, [state.task.subject]))
+    if changed:
+        is_first_test = isinstance(work, TestWork) and not state.changed
+        step.count(changes=1, tests_written=is_first_test)
+        state = msgspec.structs.replace(state, changed=tuple(dict.fromkeys(state.changed + changed)))
+    if isinstance(result, Worked) and result.overlaps:
+        overlaps = tuple(dict.fromkeys(state.overlaps + result.overlaps))
+        state = msgspec.structs.replace(state, overlaps=overlaps)
+    if weakened := fact.answer.weakened:
+        state = msgspec.structs.replace(state, weakened=tuple(dict.fromkeys(state.weakened + weakened)))
+    if state.task.terms.is_gated and (changed or state.queued is not None):
+        step.change(gate=step.job.gate.updated(is_publish_due=True))
+        step.count(conflicts=fact.merged_by is not None and state.merge is None)  # the gate has merged it
+    for strategy in (state.strategy, fact.merged_by):
+        if strategy is not None:
+            _count_strategy(step, strategy, is_resolved=True)
+    if result is None and fact.answer.reason:
+        _fail(step, state, fact.answer.reason)
+    elif result is None:
+        _try_again(step, state, "its result was lost")
+    elif not isinstance(result, kind_of(work).result):
+        asked, got = type(work).__name__, type(result).__name__
+        _fail(step, state, f"role {state.task.role} was asked for {asked} and answered {got}")
+    else:
+        done = step.move(
+            state,
+            TaskEvent.LANDED,
+            result=result,
+            change=fact.answer.change,
+            conflict=state.conflict.cleared(),
+            reason="",
+            troubles=(),
+        )
+        assert done is not None, "an open task can end"
+        _go_on(step, done, result)
+
+
+def _go_on(step: Step, state: TaskState, result: Result) -> None:
+    """Take the job's next step after a task's result."""
+    match result:
+        case Imported():
+            step.change(since=step.job.since or state.change)
+            on_imported(step, result)
+        case Planned():
+            on_planned(step, result)
+        case Checked() if is_preflight(state.task.work):
+            on_preflight(step, result)
+        case Checked(executed=False, detail=detail):
+            step.ends(JobStatus.FAILED, f"the check was not run: {detail}")
+        case Checked(passed=False, exit_code=exit_code, reason=cause) if cause:
+            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}: {cause}")
+        case Checked(passed=False, exit_code=exit_code, detail=detail):
+            # Jobs without a preflight include those on old logs, whose reasons must stay as they were.
+            excerpt = last_lines(detail, 500) if step.job.switches.has_preflight else detail[-500:]
+            output = f": {excerpt}" if detail.strip() else ", without output"
+            step.ends(JobStatus.FAILED, f"the check failed with exit status {exit_code}{output}")
+        case Published():
+            step.change(published=result)
+        case Reviewed(approved=approved):
+            step.count(approvals=approved, rejections=not approved)
+        case Tested(outcome=outcome):
+            step.count(tests_run=outcome != "not_executed")
+        case _:
+            pass
+    advance(step, state.unit)
+
+
+def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
+    """Have the author mend a proposal that breaks the check. That costs a round."""
+    step.count(failed_checks=1)
+    feedback = check_feedback(answer, is_final=not step.can_retry(state))
+    if step.can_retry(state):
+        step.send_again(after_failed_check(state), feedback)
+    elif state.suspended_by is TaskEvent.NEEDS_PERSON and step.job.ends_as is None:
+        step.ask_person(state, feedback)
+    else:
+        _fail(step, state, feedback)
+
+
+def _on_weakened(step: Step, state: TaskState, answer: Answer) -> None:
+    """Have the author restore the tests that it has weakened, or give its reason."""
+    if step.can_retry(state := questioned(state)):
+        step.send_again(state, weakening_feedback(answer))
+    else:
+        _fail(step, state, answer.reason)
+
+
+def _on_not_landed(step: Step, state: TaskState, answer: Answer) -> None:
+    """After a failed round, begin the next one, ask a person, or fail the task."""
+    if answer.refusal is not None and step.job.imported is None:
+        field = field_of(step.spec, answer.refusal.field)
+        refuse(step, msgspec.structs.replace(answer.refusal, field=field))
+    if (refusal := answer.refusal) is not None and refusal.field == "push":
+        # The answer's own reason is cut, and the remote's last lines often name the rule.
+        answer = msgspec.structs.replace(answer, reason=f"{refusal.reason}. {refusal.remedy}")
+    if answer.is_over_budget:
+        end_by_budget(step, answer.reason)
+    is_conflict = answer.kind is AnswerKind.SENT_BACK and not answer.stale
+    if is_conflict and state.merge is None:
+        step.count(conflicts=1)
+    if is_conflict and state.strategy is not None:
+        _count_strategy(step, state.strategy, is_resolved=False)
+    if answer.kind is AnswerKind.VOID and state.status is not TaskStatus.VOIDED:
+        state = step.trouble(state, answer.reason)
+    if step.job.ends_as is not None or not kind_of(state.task.work).is_authored:
+        _try_again(step, state, answer.reason, answer)
+    elif state.waits_for_person:
+        _on_person_answered(step, state, answer)
+    elif state.strategy is Strategy.LAST_WRITER_WINS:
+        _fail(step, state, answer.reason)
+    elif answer.kind is AnswerKind.SENT_BACK:
+        _on_sent_back(step, state, answer)
+    else:
+        _try_again(step, state, answer.reason, answer)
+
+
+def _on_sent_back(step: Step, state: TaskState, answer: Answer) -> None:
+    """Have a proposal reworked on the newest files: by its author or, with no round left, by a person."""
+    of_file = strategies_for(step.spec.overrides, state.task.subject) or step.spec.strategies
+    listed = of_file if answer.stale else answer.strategies
+    tried = "".join(f"\n{one.strategy}: {one.reason}" for one in answer.tried)
+    if answer.stale and step.can_retry(state):
+        step.send_again(state, answer.reason)
+    elif listed[:1] == (Strategy.REWORK,) and step.can_retry(state):
+        if state.strategy is Strategy.REWORK:  # others have landed during the rework: not the author's fault
+            state = _overtaken(state)
+        state = msgspec.structs.replace(state, conflict=state.conflict.updated(after_rework=listed[1:]))
+        step.send_again(state, answer.reason + tried, Strategy.REWORK)
+    elif Strategy.HUMAN in listed:
+        step.ask_person(state, answer.reason + tried + conflict_advice(state, answer))
+    else:
+        _fail(step, state, answer.reason + tried + conflict_advice(state, answer))
+
+
+def _on_person_answered(step: Step, state: TaskState, answer: Answer) -> None:
+    """Ask again if a person's proposal did not land. If nobody answered in time, apply the default."""
+    is_late = state.status is TaskStatus.VOIDED
+    if answer.kind is not AnswerKind.VOID:
+        step.ask_person(state, answer.reason)
+    elif is_late and step.spec.human.default is Strategy.LAST_WRITER_WINS and state.former is not None:
+        step.send_again(state, answer.reason, Strategy.LAST_WRITER_WINS)
+    else:
+        _fail(step, state, answer.reason)
+
+
+def _try_again(step: Step, state: TaskState, reason: str, answer: Answer | None = None) -> None:
+    """Begin the next round of a task, if that may help and there is one left."""
+    if answer is not None and answer.kind is AnswerKind.SENT_BACK and kind_of(state.task.work).is_judgement:
+        step.count(stale=1)
+        state = _overtaken(state)
+    if (answer is None or _may_help(state, answer)) and step.can_retry(state):
+        step.send_again(state, reason)
+        return
+    if state.strategy is Strategy.REWORK:
+        _count_strategy(step, Strategy.REWORK, is_resolved=False)
+        if step.job.ends_as is None and Strategy.HUMAN in state.conflict.after_rework:
+            step.ask_person(state, reason)
+            return
+    rounds = state.troubles[-1].rounds if state.troubles and state.troubles[-1].reason == reason else 1
+    _fail(step, state, f"in {rounds} rounds: {reason}" if rounds > 1 else reason)
+
+
+def _overtaken(state: TaskState) -> TaskState:
+    extra = state.extra_rounds
+    return msgspec.structs.replace(state, extra_rounds=extra.updated(overtaken=extra.overtaken + 1))
+
+
+def _may_help(state: TaskState, answer: Answer) -> bool:
+    """Return whether another round may succeed."""
+    if state.task.role == PERSON:
+        return False
+    if state.author:  # another try costs less than the author's work, which would be wasted
+        return True
+    match answer.kind:
+        case AnswerKind.VOID:
+            return answer.is_retryable
+        case AnswerKind.REFUSED:  # an author can correct it, unless it lost to other changes
+            return kind_of(state.task.work).is_authored and not answer.tried
+        case _:
+            return True
+
+
+def _fail(step: Step, state: TaskState, reason: str) -> None:
+    has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
+    step.move(state, TaskEvent.CANCELLED if has_given_up else TaskEvent.FAILED, reason=reason)
+    if kind_of(state.task.work).is_essential:
+        step.ends(JobStatus.FAILED, reason)
+    advance(step, state.unit)

@@ -42,13 +42,13 @@ from codeconvoy.workers.source_code.text import rewritten
 
 MAX_OUTPUT_BYTES = 16 * 1024 * 1024
 MERGE_TRIES = 2
-"""Runs for one merge: the second is told why the first was refused."""
+"""Runs allowed for one merge. The second one gets the reason why the first was refused."""
 MAX_STDERR_BYTES = 2_000
-"""Of the end of what it writes there: what an error message repeats."""
+"""The length of the end of stderr that an error message quotes."""
 TRY_AGAIN = 75
 """Exit status EX_TEMPFAIL of sysexits.h: the same task may be tried again."""
 PIPE_SECONDS = 0.5
-"""After its end, to read what it has written: a daemon that it has started may never close the pipes."""
+"""The time to read a program's output after its exit. A daemon that it started may never close the pipes."""
 
 
 class ProgramEdit(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -62,7 +62,7 @@ class ProgramEdit(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class FilledRegion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What becomes of one region of a merge: its content, or why there is none."""
+    """The resolution of one region of a merge: its content, or the reason why there is none."""
 
     number: int
     content: str | None = None
@@ -70,20 +70,20 @@ class FilledRegion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ProgramAnswer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a program answers: one of these, by the task's kind."""
+    """The output of a program. The kind of its task decides which field is set."""
 
     edits: tuple[ProgramEdit, ...] | None = None
-    """For edit, test and merge. Empty: nothing needs to be changed."""
+    """The files of an edit, a test or a merge. Empty: nothing needs to be changed."""
     text: str | None = None
-    """As a model writes it: search/replace blocks (`edit_format`), for merge regions (`region_format`)."""
+    """A reply in a model's format: search/replace blocks (`edit_format`), or regions (`region_format`)."""
     regions: tuple[FilledRegion, ...] | None = None
-    """For merge: each region."""
+    """The resolution of each region of a merge."""
     approved: bool | None = None
-    """For review."""
+    """The vote of a review."""
     comments: tuple[str, ...] | str = ()
-    """Besides `approved`. One text is taken for a list of it: nothing else can be meant."""
+    """The reasons for the vote. A single string counts as a list of one."""
     tasks: tuple[TaskSpec, ...] | None = None
-    """For plan."""
+    """The tasks of a plan."""
     summary: str = ""
     error: str = ""
     """Why the task can't be done."""
@@ -94,19 +94,13 @@ class CommandAgent(Agent):
     """Does a role's work by running a program for each task."""
 
     def __init__(self, role: Role, argv: Sequence[str], *, validators: Sequence[Validator] = ()) -> None:
-        """Nothing is started yet.
-
-        Args:
-            role: its prompt is handed to the program.
-            argv: program and arguments; no shell is involved.
-            validators: what an answer must pass besides the standard ones.
-        """
+        """`argv` is run without a shell. `validators` apply in addition to the standard ones."""
         self._role, self._argv = role, tuple(argv)
         self._validators = (*standard(role.options), *validators)
 
     @override
     async def work(self, context: Context) -> Answer:
-        """The program and all that it started are killed when this ends, however it ends."""
+        """Run the program. It is killed with all its processes when this ends, however it ends."""
         seconds = context.task.deadline_seconds
         try:
             async with asyncio.timeout(seconds):
@@ -125,7 +119,7 @@ class CommandAgent(Agent):
     async def _try(
         self, context: Context, feedback: tuple[str, ...]
     ) -> tuple[Answer | None, tuple[str, ...]]:
-        """One run: its answer, and what is wrong with that."""
+        """Run the program once, and return its answer and the objections to it."""
         status, out, err = await run(self._argv, task_json(context, self._role, feedback))
         tail = err.decode(errors="replace").strip()
         if status != 0:
@@ -138,27 +132,27 @@ class CommandAgent(Agent):
 
     def _answer(self, context: Context, out: bytes, tail: str) -> tuple[Answer | None, tuple[Mismatch, ...]]:
         try:
-            said = msgspec.json.decode(out, type=ProgramAnswer)
+            output = msgspec.json.decode(out, type=ProgramAnswer)
         except msgspec.MsgspecError as error:
             note = f" (stderr: {tail})" if tail else ""
             raise AgentError(f"{self._argv[0]}: its output is no answer: {error}{note}") from error
-        if said.error:
-            raise AgentError(f"{self._argv[0]}: {said.error}", retryable=said.retryable)
-        if context.change is not None and said.approved and said.edits:
+        if output.error:
+            raise AgentError(f"{self._argv[0]}: {output.error}", retryable=output.retryable)
+        if context.change is not None and output.approved and output.edits:
             raise AgentError(f"{self._argv[0]}: a reviewer that edits files can't approve")
-        if said.text is not None:
-            return read_answer(context, said.text)
-        if said.regions is not None and context.merge is not None:
-            return merged(context.task.path, context.merge.partial, _filling(said))
-        if said.approved is not None:
-            return Vote(said.approved, _comments(said)), ()
-        if said.tasks is not None:
-            return Plan(said.tasks), ()
-        if said.edits is not None:
+        if output.text is not None:
+            return read_answer(context, output.text)
+        if output.regions is not None and context.merge is not None:
+            return merged(context.task.path, context.merge.partial, _filling(output))
+        if output.approved is not None:
+            return Vote(output.approved, _comments(output)), ()
+        if output.tasks is not None:
+            return Plan(output.tasks), ()
+        if output.edits is not None:
             base = writable(context)
-            files = (FileEdit(edit.path, self._content(edit, base.get(edit.path))) for edit in said.edits)
+            files = (FileEdit(edit.path, self._content(edit, base.get(edit.path))) for edit in output.edits)
             changed = (f for f in files if f.path not in base or f.content != base[f.path])
-            return Edits(tuple(changed), said.summary), ()
+            return Edits(tuple(changed), output.summary), ()
         fields = "edits, text, regions, approved, tasks and error"
         raise AgentError(f"{self._argv[0]}: its output has none of {fields}")
 
@@ -181,19 +175,19 @@ class CommandAgent(Agent):
             raise AgentError(f"{self._argv[0]}: content_base64 of {edit.path!r}: {error}") from error
 
     async def close(self) -> None:
-        """Nothing is held between calls."""
+        """Do nothing: the agent holds no resources."""
 
 
-def _comments(said: ProgramAnswer) -> tuple[str, ...]:
-    """What a program says of its vote; an empty text is no comment."""
-    if isinstance(said.comments, str):
-        return (said.comments,) if said.comments.strip() else ()
-    return said.comments
+def _comments(output: ProgramAnswer) -> tuple[str, ...]:
+    """Return the comments of a vote. An empty string is not a comment."""
+    if isinstance(output.comments, str):
+        return (output.comments,) if output.comments.strip() else ()
+    return output.comments
 
 
-def _filling(said: ProgramAnswer) -> Filling:
-    """What a program says of the regions."""
-    given = said.regions or ()
+def _filling(output: ProgramAnswer) -> Filling:
+    """Return the regions that a program has resolved."""
+    given = output.regions or ()
     twice = sorted({one.number for one in given if [other.number for other in given].count(one.number) > 1})
     rows = {one.number: (one.content or "").replace("\r\n", "\n") for one in given if not one.conflict}
     return Filling(
@@ -202,13 +196,13 @@ def _filling(said: ProgramAnswer) -> Filling:
             for number, text in rows.items()
         },
         conflicts={one.number: one.conflict for one in given if one.conflict},
-        summary=said.summary,
+        summary=output.summary,
         flaws=tuple(f"Region {number} is answered twice." for number in twice),
     )
 
 
 def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> bytes:
-    """What a program reads on stdin: one JSON object.
+    """Return the JSON object that a program reads on stdin.
 
     Its fields: `kind` (edit, review, test, merge, plan), `task` (task_id, job_id,
     workspace, role, path, round, goal, deadline_seconds, and `work` with what its kind needs),
@@ -251,7 +245,7 @@ def task_json(context: Context, role: Role, feedback: Sequence[str] = ()) -> byt
 
 
 def _regions(partial: PartialMerge) -> list[dict[str, object]]:
-    """The regions, each with the text before and after it, which stays."""
+    """Return the regions, each with the text before and after it, which stays."""
     charset = merged_charset(partial)
     texts = [charset.decode(text) for text in partial.texts]
     return [
@@ -289,7 +283,7 @@ def _file(file: SeenFile) -> dict[str, object]:
 
 
 class _Program(asyncio.SubprocessProtocol):
-    """What a running program has written so far.
+    """Collects the output of a running program.
 
     A protocol and not `asyncio.subprocess`, whose `wait` returns only when all pipes are closed
     (Python 3.11), which something that the program left behind may never do.
@@ -304,12 +298,12 @@ class _Program(asyncio.SubprocessProtocol):
         """The program is gone and its pipes are closed."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """It was started."""
+        """Remember the process id."""
         assert isinstance(transport, asyncio.SubprocessTransport)
         self.pid = transport.get_pid()
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
-        """It wrote something; too much of it ends it."""
+        """Collect output, and kill a program that writes too much."""
         if fd == 2:
             self.err = (self.err + data)[-MAX_STDERR_BYTES:]
         elif not self.flooded:
@@ -319,17 +313,17 @@ class _Program(asyncio.SubprocessProtocol):
 
     @property
     def flooded(self) -> bool:
-        """It wrote more than any answer may have."""
+        """Whether the output is larger than any answer may be."""
         return len(self.out) > MAX_OUTPUT_BYTES
 
     def process_exited(self) -> None:
-        """What it left behind in its process group goes with it."""
+        """Kill the processes that remain in the program's group."""
         self.kill()
         if not self.exited.done():
             self.exited.set_result(None)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """All is over."""
+        """Note that the pipes are closed."""
         if not self.ended.done():
             self.ended.set_result(None)
 

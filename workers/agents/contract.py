@@ -21,12 +21,12 @@ from codeconvoy.workers.resolution.regions import PartialMerge
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """What a change or proposal was made for."""
+    """The purpose of a change or proposal."""
 
     role: str
     summary: str
     goal: str = ""
-    """What its job asked for, if that is known."""
+    """The goal of its job, if that is known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,21 +37,21 @@ class Merge:
     theirs: SeenFile
     """The second side: what a proposal made of the file."""
     intents: tuple[tuple[Intent, ...], tuple[Intent, ...]]
-    """Of each side, in the order of the log."""
+    """The intents of each side, in the order of the log."""
 
 
 @dataclass(frozen=True, slots=True)
 class EarlierWork:
-    """What the same task proposed in an earlier round."""
+    """The task's proposal of an earlier round."""
 
     shown: Mapping[str, SeenFile]
     """The files as its agent was shown them then, by path."""
     made: Mapping[str, SeenFile]
-    """What its agent made of them: those that it edited, by path."""
+    """The files that its agent edited, in their new version, by path."""
     has_landed: bool
-    """Its edits are in the files as they are now."""
+    """The proposal's edits are part of the current files."""
     moved: Mapping[str, tuple[Intent, ...]] = field(default_factory=dict)
-    """What others have changed since then, and why, by path."""
+    """The intents of the changes that others have made since, by path."""
     summary: str = ""
     tokens: int = 0
     """Used by that round."""
@@ -76,12 +76,12 @@ class Context:
     file: SeenFile
     """The file to edit, to review, to test or to merge."""
     base: SeenFile | None = None
-    """What a review, a test or a merge compares with: the file as it was before."""
+    """The earlier version of the file, with which a review, a test or a merge compares."""
     others: tuple[SeenFile, ...] = ()
     """Further files that the task may write, or names."""
     merge: Merge | None = None
     former: EarlierWork | None = None
-    """In a later round, if the task has proposed edits before."""
+    """The task's earlier proposal, if it has made one with edits."""
     map: RepoMap | None = None
     """An outline of the repository, for a model. A hint, and no part of what was read."""
     snapshot: int = 0
@@ -91,7 +91,7 @@ class Context:
 
     @property
     def kind(self) -> RoleKind | None:
-        """What the agent is asked to do; None if the task is not for an agent."""
+        """The kind of answer that the agent is asked for; None if the task is not for an agent."""
         return kind_of(self.task.work).agent_kind
 
 

@@ -25,7 +25,7 @@ from codeconvoy.workers.source_code.definitions import asks_for_blank, dropped, 
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 DROPPED = "DROPPED:"
-"""In a summary: something is left out on purpose."""
+"""Marks a summary whose answer leaves something out on purpose."""
 _SAY_SO = f"Bring it in, or write {DROPPED} and the reason into the summary."
 MAX_NAMES = 20
 """Names that one objection lists."""
@@ -42,18 +42,18 @@ Validator = Callable[[Context, Answer], tuple[str, ...]]
 
 
 def objections(context: Context, answer: Answer, validators: Sequence[Validator]) -> tuple[str, ...]:
-    """All that the validators object to."""
+    """Return the objections of all validators."""
     return tuple(chain.from_iterable(validator(context, answer) for validator in validators))
 
 
 def writable(context: Context) -> dict[str, bytes | None]:
-    """The files that the task may write, as the agent was shown them; None is an absent one."""
+    """Return the files that the task may write, as the agent was shown them; None is an absent one."""
     shown = {version.path: version.content for version in (*context.others, context.file)}
     return {path: shown.get(path) for path in context.task.writable}
 
 
 def right_kind(context: Context, answer: Answer) -> tuple[str, ...]:
-    """The answer is of the kind that the work asks for."""
+    """Require the kind of answer that the work asks for."""
     if context.kind is None:
         return (f"No agent does {type(context.task.work).__name__}.",)
     wanted = _ANSWERS[context.kind]
@@ -61,7 +61,7 @@ def right_kind(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def within_task(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Edits touch the task's files only, each once; a test is never deleted."""
+    """Require that edits touch only the task's files, each once, and delete no test file."""
     if not isinstance(answer, Edits):
         return ()
     allowed, paths = writable(context), [file.path for file in answer.files]
@@ -74,21 +74,21 @@ def within_task(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def not_emptied(context: Context, answer: Answer) -> tuple[str, ...]:
-    """No file that had content becomes blank, unless the task asks for that; deleting is explicit."""
+    """Require that no file becomes blank unless the task asks for that. Deleting a file is explicit."""
     task = context.task
-    said = "\n".join((task.goal, *(task.feedback if context.kind is RoleKind.EDIT else ())))
+    asked = "\n".join((task.goal, *(task.feedback if context.kind is RoleKind.EDIT else ())))
     theirs = context.merge.theirs.content if context.merge is not None else None
     if theirs is not None and _blank(theirs):
         return ()  # the other side has emptied it
     return tuple(
         f"{path!r} would be blank, and the task does not ask for that. To delete it, say so."
         for path, content, base in _written(context, answer)
-        if _blank(content) and base is not None and not _blank(base) and not asks_for_blank(path, said)
+        if _blank(content) and base is not None and not _blank(base) and not asks_for_blank(path, asked)
     )
 
 
 def not_too_large(context: Context, answer: Answer) -> tuple[str, ...]:
-    """No file becomes larger than what the fleet edits."""
+    """Require that no file grows beyond the limit of a proposal."""
     return tuple(
         f"{path!r} would have {len(content)} bytes, over the limit of {MAX_PROPOSAL_BYTES}."
         for path, content, _ in _written(context, answer)
@@ -97,7 +97,7 @@ def not_too_large(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def python_parses(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Python parses, unless it did not before either (it may be for another Python)."""
+    """Require that Python parses, unless it did not before either: it may be for another version."""
     return tuple(
         f"{path!r} does not parse as Python: {error}"
         for path, content, base in _written(context, answer)
@@ -108,21 +108,21 @@ def python_parses(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def keeps_definitions(context: Context, answer: Answer) -> tuple[str, ...]:
-    """An edit drops no definition that the task does not speak of; moving one within the answer is fine."""
+    """Require that an edit drops no definition that the task does not mention. It may move one."""
     if not isinstance(answer, Edits) or context.kind is not RoleKind.EDIT:
         return ()
-    said, found = [context.task.goal, *context.task.feedback], list[str]()
+    asked, found = [context.task.goal, *context.task.feedback], list[str]()
     # Of a file that would be blank `not_emptied` speaks.
     after = {f.path: f.content for f in answer.files if f.content is None or not _blank(f.content)}
     for path, names in dropped(writable(context), after).items():
-        if lost := [name for name in names if not mentioned(name, path, said)]:
+        if lost := [name for name in names if not mentioned(name, path, asked)]:
             some = ", ".join(lost[:MAX_NAMES]) + (", …" if len(lost) > MAX_NAMES else "")
             found.append(f"{path!r} would no longer define {some}. The task does not ask for that: keep it.")
     return tuple(found)
 
 
 def has_unittests(context: Context, answer: Answer) -> tuple[str, ...]:
-    """A Python test file holds a class with a test method, so that unittest finds something to run."""
+    """Require a class with a test method in a Python test file, so that unittest finds a test."""
     if context.kind is not RoleKind.TEST:
         return ()
     return tuple(
@@ -133,14 +133,14 @@ def has_unittests(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def gives_reasons(context: Context, answer: Answer) -> tuple[str, ...]:
-    """A vote against says why."""
+    """Require a comment with each rejection."""
     if isinstance(answer, Vote) and not answer.approved and not any(c.strip() for c in answer.comments):
         return ("A vote against needs at least one comment that says why.",)
     return ()
 
 
 def plan_in_scope(context: Context, answer: Answer) -> tuple[str, ...]:
-    """A plan has tasks, each for a role of the job and a path inside the repository, none twice."""
+    """Require that a plan has tasks, each for a role of the job and a valid path, and none twice."""
     scope = context.task.plan_scope
     if not isinstance(answer, Plan) or scope is None:
         return ()
@@ -163,7 +163,7 @@ def plan_in_scope(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
-    """A merge by regions changes nothing outside of them, and nothing speaks against what comes of it."""
+    """Require that a merge changes nothing outside its regions, and that its result is valid."""
     if context.merge is None or not isinstance(answer, Edits):
         return ()
     if len(answer.files) != 1 or answer.files[0].content is None:
@@ -180,14 +180,13 @@ def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def lost_by_merge(path: str, sides: Sides, merged: bytes) -> str:
-    """What a merged file lacks of either side, as a line of text; empty if nothing."""
+    """Return a line of either side that a merged file lacks; empty if there is none."""
     base, ours, theirs = sides
     return find_loss(path, base, ours, theirs, merged) or find_loss(path, base, theirs, ours, merged)
 
 
 def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Work that is done again drops neither what the agent had done before, nor what others have done since,
-    unless its summary says so."""
+    """Require that repeated work keeps earlier edits and those of others, unless it is `DROPPED`."""
     former = context.former
     if former is None or not isinstance(answer, Edits) or DROPPED in answer.summary:
         return ()
@@ -223,18 +222,18 @@ STANDARD: tuple[Validator, ...] = (
     sound_merge,
     keeps_insertions,
 )
-"""What every answer of a model or a program passes."""
+"""The validators that every answer of a model or a program must pass."""
 
 
 def standard(options: Mapping[str, str]) -> tuple[Validator, ...]:
-    """Those that a role's options leave: `keep_definitions = false` is for roles that clean up."""
+    """Return the standard validators of a role. Roles that clean up set `keep_definitions = false`."""
     if options.get("keep_definitions", "true") == "true":
         return STANDARD
     return tuple(validator for validator in STANDARD if validator is not keeps_definitions)
 
 
 def _written(context: Context, answer: Answer) -> list[tuple[str, bytes, bytes | None]]:
-    """Path, new content and former content of each file that an answer writes."""
+    """Return the path, new content and old content of each file that an answer writes."""
     if not isinstance(answer, Edits):
         return []
     base = writable(context)
@@ -242,12 +241,12 @@ def _written(context: Context, answer: Answer) -> list[tuple[str, bytes, bytes |
 
 
 def _blank(content: bytes) -> bool:
-    """Whether there is nothing but white space, in UTF-16 too."""
+    """Return whether there is nothing but white space, in UTF-16 too."""
     return not re.sub(rb"\A(?:\xef\xbb\xbf|\xff\xfe|\xfe\xff)|[\s\0]+", b"", content)
 
 
 def syntax_error(content: bytes) -> str:
-    """Why the content is not Python, with the line; nothing if it is."""
+    """Return why the content is not Python, with the line; empty if it parses."""
     try:
         python_tree(content)
     except SyntaxError as error:

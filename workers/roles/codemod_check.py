@@ -23,7 +23,7 @@ _KINDS: Mapping[str, tuple[RoleKind, ...]] = {
     "reviewer": (RoleKind.REVIEW,),
     "tester": (RoleKind.TEST,),
 }
-"""For each family of rule sets the kinds of roles whose tasks it can do."""
+"""The kinds of roles that each family of rule sets can serve."""
 _RULE_SETS = {
     RoleKind.EDIT: "ruff:CODES (ruff:UP,I) or libcst:tidy",
     RoleKind.REVIEW: "reviewer",
@@ -43,10 +43,7 @@ class _Linter(msgspec.Struct):
 
 
 def check_codemod(role: Role) -> None:
-    """See that the role's rule set is for its kind, and that ruff knows its codes and its version.
-
-    Args:
-        role: its option `rules` names a rule set.
+    """Check that a role's rule set suits its kind, and that ruff knows its codes and its version.
 
     Raises:
         BadInput: it is not, ruff does not, or ruff can't be asked.
@@ -98,7 +95,7 @@ def _check_codes(field: str, codes: str, target: str) -> None:
 
 @lru_cache(maxsize=1_000)
 def _refusal(select: str, target: str) -> str:
-    """What ruff has against the arguments, on a text that is empty; nothing: it takes them.
+    """Return ruff's error for these arguments on an empty text; empty if it accepts them.
 
     Raises:
         OSError: ruff can't be started, has timed out, or was killed.
@@ -109,7 +106,7 @@ def _refusal(select: str, target: str) -> str:
 
 
 def _prefixes() -> list[str]:
-    """What codes of ruff's rules begin with, for a remedy; none where a later ruff tells it otherwise."""
+    """Return the prefixes of ruff's rule codes, for a remedy; none if its list can't be read."""
     listed = run_ruff("linter", "--output-format", "json").check().stdout
     try:
         linters = msgspec.json.decode(listed, type=tuple[_Linter, ...])

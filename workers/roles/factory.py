@@ -19,9 +19,9 @@ from codeconvoy.workers.agents.coding.program import OWN_OPTIONS, AgentProgram, 
 from codeconvoy.workers.agents.coding.program_check import check_program
 from codeconvoy.workers.agents.command_agent import CommandAgent
 from codeconvoy.workers.agents.contract import Agent
-from codeconvoy.workers.agents.model.agent import ModelAgent, uncounted, unmeasured
+from codeconvoy.workers.agents.model.agent import ModelAgent, ignore_flaw, ignore_prompt
 from codeconvoy.workers.agents.model.edit_format import EditFlaw
-from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, unsaid
+from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, ignore_switch
 from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
@@ -43,11 +43,11 @@ MODEL_PROVIDERS = ("openai", "anthropic")
 BUILTIN_PROVIDERS = ("codemod", *MODEL_PROVIDERS, "command", CODING_AGENT)
 
 Wrap = Callable[[Role, Provider], Provider]
-"""What is put around the provider of a role (recorded replies, budgets, limits): a provider again."""
+"""Wraps the provider of a role in safeguards, such as recorded replies, budgets and limits."""
 
 
 def bare(role: Role, provider: Provider) -> Provider:
-    """The provider with nothing around it."""
+    """Return the provider with nothing around it."""
     return provider
 
 
@@ -56,20 +56,15 @@ def make_agent(
     credentials: Credentials,
     *,
     wrap: Wrap = bare,
-    count: Callable[[EditFlaw], None] = uncounted,
-    switched: Callable[[Switch], None] = unsaid,
-    measure: Callable[[Prompt], None] = unmeasured,
+    count: Callable[[EditFlaw], None] = ignore_flaw,
+    switched: Callable[[Switch], None] = ignore_switch,
+    measure: Callable[[Prompt], None] = ignore_prompt,
 ) -> Agent:
-    """The agent that does the work of a role, by all of its providers.
+    """Return the agent of a role, which fails over between the role's providers.
 
-    Args:
-        role: what to do, and by which provider.
-        credentials: keys by name; a model's role takes the one that its option `key` names, or
-            its provider's.
-        wrap: what is put around a model's provider.
-        count: told of each flaw of each answer of a model.
-        switched: told each time that the next provider is asked.
-        measure: shown the prompt of each task of a model.
+    A model's role takes the key that its option `key` names, or else its provider's. `wrap` adds safeguards
+    to a model's provider. `count` is called with each flaw of a model's answers, `switched` at each failover,
+    and `measure` with each prompt.
 
     Raises:
         BadInput: the role can't be done as it is declared; names the field and the remedy.
@@ -79,14 +74,14 @@ def make_agent(
         name = server_of(one)
         if name in (choice.name for choice in choices):
             raise BadInput(place, f"{name} is asked before this already", "Name each provider and model once")
-        with _placed(role, place):
+        with _naming_field(role, place):
             agent = _agent(one, credentials, wrap, count, measure)
         choices.append(Choice(name, one.provider, one.model, agent))
     return FailoverAgent(choices, switched) if len(choices) > 1 else choices[0].agent
 
 
 def check_role(role: Role, credentials: Credentials) -> None:
-    """See that a role can be done here. A coding agent's program is run for that, which takes a moment.
+    """Check that a role can run here. This starts a coding agent's program, which takes a moment.
 
     Raises:
         BadInput: it can't; names the field and the remedy.
@@ -98,7 +93,7 @@ def check_role(role: Role, credentials: Credentials) -> None:
 
 
 def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, str]:
-    """The program of a coding agent's role, and the key for its model.
+    """Return the program of a coding agent's role, and the key for its model.
 
     Raises:
         BadInput: the role can't be done as it is declared.
@@ -141,13 +136,13 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
 
 
 def check_declared(role: Role, credentials: Credentials) -> None:
-    """See that a role can be done here, as far as that can be told without loading its providers.
+    """Check that a role can run here, as far as possible without loading its providers.
 
     Raises:
         BadInput: it can't.
     """
     for place, one in role.by_provider():
-        with _placed(role, place):
+        with _naming_field(role, place):
             match one.provider:
                 case "openai":
                     _access(one, credentials, _OPENAI_OPTIONS)
@@ -165,7 +160,7 @@ def check_declared(role: Role, credentials: Credentials) -> None:
 
 
 def open_provider(role: Role, credentials: Credentials) -> "OpenAIProvider | AnthropicProvider":
-    """The first provider of a model's role, without any safeguards around it.
+    """Return the first provider of a model's role, without any safeguards around it.
 
     Raises:
         BadInput: the role can't be done as it is declared.
@@ -174,7 +169,7 @@ def open_provider(role: Role, credentials: Credentials) -> "OpenAIProvider | Ant
 
 
 @contextmanager
-def _placed(role: Role, place: str) -> Iterator[None]:
+def _naming_field(role: Role, place: str) -> Iterator[None]:
     """Name the field of the provider that is meant."""
     own = f"roles.{role.name}"
     try:
@@ -193,7 +188,7 @@ def _agent(
     count: Callable[[EditFlaw], None],
     measure: Callable[[Prompt], None],
 ) -> Agent:
-    """The agent of a role's one provider."""
+    """Return the agent of a role's one provider."""
     match role.provider:
         case "codemod":
             return _codemod(role)
@@ -208,7 +203,7 @@ def _agent(
 
 
 def map_tokens(role: Role) -> int:
-    """What the repository's map may take of a role's prompts; 0: none of its models is shown one."""
+    """Return the tokens that the repository's map may take in a role's prompts; 0 if it is shown no map."""
     models = (one for _, one in role.by_provider() if one.provider in MODEL_PROVIDERS)
     return max((repo_map.budget(one.options) for one in models), default=0)
 
@@ -241,7 +236,7 @@ _MODEL_OPTIONS: Mapping[str, tuple[str, str]] = {
     "tokens_per_minute": _NUMBER,
     "validators": _TEXT,
 }
-"""For each option what its value must match as a whole, and the remedy where it does not."""
+"""The pattern that each option's whole value must match, and the remedy if it does not."""
 _OPENAI_OPTIONS: Mapping[str, tuple[str, str]] = {
     **_MODEL_OPTIONS,
     "api": (r"responses|chat", "Use responses or chat"),
@@ -280,7 +275,7 @@ def _check_options(role: Role, known: Mapping[str, tuple[str, str]]) -> None:
 
 
 def _codemod(role: Role) -> Agent:
-    """The rule-based agent of a role, once its rules and other options are ones that ruff knows."""
+    """Return the rule-based agent of a role, once its rules and other options are ones that ruff knows."""
     _check_options(role, _CODEMOD_OPTIONS)
     agent = codemod_agent(role)
     check_codemod(role)
@@ -328,7 +323,7 @@ def _access(role: Role, credentials: Credentials, known: Mapping[str, tuple[str,
 
 
 def _argv(role: Role) -> Sequence[str]:
-    """Program and arguments of a command role; the program is there."""
+    """Return the program and arguments of a command role, after checking that the program exists."""
     field = f"roles.{role.name}.options.argv"
     try:
         argv = shlex.split(role.options.get("argv", ""))
@@ -343,13 +338,13 @@ def _argv(role: Role) -> Sequence[str]:
 
 
 def _validators(role: Role) -> tuple[Validator, ...]:
-    """The validators that a role names besides the standard ones, separated by commas."""
+    """Return the validators that a role names besides the standard ones, separated by commas."""
     names = [name.strip() for name in role.options.get("validators", "").split(",") if name.strip()]
     return tuple(_load(VALIDATORS_GROUP, name, f"roles.{role.name}.options.validators") for name in names)
 
 
 def _installed(role: Role, credentials: Credentials) -> Agent:
-    """An agent of a provider that an installed package brings."""
+    """Return an agent of a provider that an installed package brings."""
     field = f"roles.{role.name}.provider"
     if not role.provider:
         remedy = f"Set provider under [roles.{role.name}] or [defaults] in the roles file"
@@ -359,7 +354,7 @@ def _installed(role: Role, credentials: Credentials) -> Agent:
 
 
 def _load(group: str, name: str, field: str) -> Callable[..., Any]:
-    """What an entry point names; whoever calls it knows its signature from the group."""
+    """Load an entry point. The group determines its signature."""
     points = entry_points(group=group)
     if name not in points.names:
         known = ", ".join((*(BUILTIN_PROVIDERS if group == PROVIDERS_GROUP else ()), *sorted(points.names)))

@@ -44,7 +44,7 @@ from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
 
 ROLES_GROUP = "codeconvoy.roles"
 MAX_FILE_BYTES = 1024 * 1024
-"""Of a roles file, and of a prompt file."""
+"""The size limit of a roles file or a prompt file."""
 MAX_CONCURRENCY = 1_000
 MAX_NEXT = 8
 """Further providers of one role."""
@@ -94,7 +94,7 @@ class _RolesFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def builtin_roles() -> tuple[Role, ...]:
-    """The roles that ship: five for a model of the user's choice, the rule-based ones, and coding agents."""
+    """Return the built-in roles: five for a model, the rule-based ones, and coding agents."""
     models = tuple(
         Role(name=name, kind=kind, description=description, provider="", prompt=DEFAULT_PROMPTS[kind])
         for name, kind, description in (
@@ -124,10 +124,7 @@ def builtin_roles() -> tuple[Role, ...]:
 
 
 def load_roles(toml: Path | None = None) -> Mapping[str, Role]:
-    """All roles by name, in the order: what ships, entry points, the user's own.
-
-    Args:
-        toml: the user's roles file; None: there is none.
+    """Return all roles by name, in this order: built-in, from entry points, from the user's file `toml`.
 
     Raises:
         BadInput: the file, an entry point or one of their fields can't be used.
@@ -158,7 +155,7 @@ def load_roles(toml: Path | None = None) -> Mapping[str, Role]:
 
 
 def _table(content: object, shape: type[T], field: str) -> T:
-    """A table of the file, checked; an error names the field inside it."""
+    """Return a table of the file, checked; an error names the field inside it."""
     try:
         return msgspec.convert(content, shape)
     except msgspec.ValidationError as error:
@@ -173,7 +170,7 @@ def _table(content: object, shape: type[T], field: str) -> T:
 
 
 def _check_name(name: str, field: str) -> None:
-    """See that a role can have this name."""
+    """Check that a role may have this name."""
     check_role(name)
     if name in TAKEN:
         remedy = f"Choose another name than {', '.join(sorted(TAKEN))}"
@@ -181,7 +178,7 @@ def _check_name(name: str, field: str) -> None:
 
 
 def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) -> Role:
-    """The role that an entry makes, of nothing or of the role that had this name."""
+    """Return the role that an entry makes, of nothing or of the role that had this name."""
     field = f"roles.{name}"
     _check_name(name, field)
     if former is None:
@@ -224,7 +221,7 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
 
 
 def _next(entries: tuple[_NextEntry, ...], field: str) -> tuple[NextProvider, ...]:
-    """The further providers that a table names."""
+    """Return the further providers that a table names."""
     if len(entries) > MAX_NEXT:
         raise BadInput(f"{field}.next", f"{len(entries)} are more than {MAX_NEXT}", "Name fewer")
     for i, entry in enumerate(entries):
@@ -233,7 +230,7 @@ def _next(entries: tuple[_NextEntry, ...], field: str) -> tuple[NextProvider, ..
 
 
 def _check_argv(provider: str, options: Options, field: str) -> None:
-    """See that a program's `argv` is a list: once options are texts, nobody can tell any more.
+    """Check that a program's `argv` is a list. That can't be seen once the options are strings.
 
     A package's provider may have an option of this name that is something else.
     """
@@ -249,20 +246,19 @@ def _check_argv(provider: str, options: Options, field: str) -> None:
 
 
 def _options(given: Options) -> dict[str, str]:
-    """Options as texts."""
+    """Convert options to strings."""
     return {key: _option(value) for key, value in given.items()}
 
 
 def _option(value: str | bool | int | float | list[str]) -> str:
-    """An option's value as text; a list as a shell would quote it (for `argv`)."""
+    """Return an option's value as text; a list as a shell would quote it (for `argv`)."""
     if isinstance(value, list):
         return shlex.join(value)
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def _with_defaults(role: Role, defaults: _Defaults, further: tuple[NextProvider, ...]) -> Role:
-    """The role with the defaults' provider and model where it names none, and with their next ones where
-    it has the defaults' provider."""
+    """Fill in the default provider and model. A role with the default provider also gets its `next`."""
     if not role.provider:
         role = replace(role, provider=defaults.provider)
     if not role.model and role.provider == defaults.provider:
@@ -273,7 +269,7 @@ def _with_defaults(role: Role, defaults: _Defaults, further: tuple[NextProvider,
 
 
 def _installed_roles() -> Iterable[Role]:
-    """The roles of installed packages."""
+    """Return the roles of installed packages."""
     for point in entry_points(group=ROLES_GROUP):
         field = f"entry point {point.name!r} of {ROLES_GROUP}"
         try:

@@ -17,32 +17,26 @@ from codeconvoy.workers.llm.providers.model_lookup import look_up
 from codeconvoy.workers.llm.providers.servers import access_of
 
 SECONDS = 5.0
-"""For the answer of one server."""
+"""The time limit for one server's answer."""
 _NO_SUCH_MODEL = "model_not_found"
 _NOT_FOUND = "not_found_error"
 
 
 @dataclass(frozen=True, slots=True)
 class ModelCheck:
-    """What a server said of one provider of a role."""
+    """A server's response to the check of one provider of a role."""
 
     server: str
     bad: BadInput | None = None
     """The key or the model is not known."""
     note: str = ""
-    """Why it could not be told."""
+    """The reason why the check was inconclusive."""
 
 
 async def check_models(
     roles: Sequence[Role], credentials: Credentials, seconds: float = SECONDS
 ) -> Mapping[str, tuple[ModelCheck, ...]]:
-    """Ask the servers of all providers of these roles, each once for a key and a model.
-
-    Args:
-        roles: each can be done as it is declared (`make_agent`).
-        credentials: keys by name.
-        seconds: for each answer; all are asked at once.
-    """
+    """Ask the servers of these valid roles at the same time, once for each key and model."""
     asked: dict[tuple[str, str], asyncio.Task[CallFailed | None]] = {}
     async with asyncio.TaskGroup() as group:
         for _, one in (pair for role in roles for pair in _to_ask(role)):
@@ -55,7 +49,7 @@ async def check_models(
 
 
 def _to_ask(role: Role) -> list[tuple[str, Role]]:
-    """The role by each of its providers that is a model's, except for those that shall not be asked."""
+    """Return the role once for each of its model providers, except those whose check is turned off."""
     if role.provider == CODING_AGENT:
         role = replace(role, model="")  # it may be an alias that only the program knows, such as `sonnet`
     return [
@@ -78,7 +72,7 @@ async def _ask(role: Role, credentials: Credentials, seconds: float) -> CallFail
 
 
 def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
-    """What the answer to the question means for a role."""
+    """Interpret a server's response for a role."""
     server = server_of(role)
     if failed is None:
         return ModelCheck(server)
@@ -97,7 +91,7 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
 
 
 def _is_unknown_model(role: Role, failed: CallFailed) -> bool:
-    """Whether a server says so. Another one than the vendor's own may only lack the endpoint."""
+    """Return whether a server reports an unknown model. A third-party server may only lack the endpoint."""
     if failed.status != 404 or not role.model:
         return False
     if "base_url" not in role.options or failed.code == _NO_SUCH_MODEL:

@@ -51,7 +51,7 @@ class AgentTasks(Executor):
     agent: TaskAgent
     proposals: HeldProposals
     lens: str
-    """What the role looks for as a reviewer."""
+    """The faults that the role looks for as a reviewer."""
 
     @override
     async def close(self) -> None:

@@ -35,12 +35,8 @@ async def read_concurrent_work(
 ) -> ConcurrentWork:
     """Read the histories of the files that both the steps and the edits change.
 
-    Args:
-        files: reads the workspace.
-        workspace: its name.
-        steps: the changes since the agent began.
-        edits: the agent's, on top of the last step.
-        contents: by blob id, those that the workspace may lack.
+    `steps` are the changes since the agent began, and `edits` are on top of the last one. `contents` holds
+    the blobs that the workspace may lack.
     """
     paths = _related_paths(steps, {edit.path for edit in edits})
     steps = [HistoryStep(number, [one for one in changed if one.path in paths]) for number, changed in steps]

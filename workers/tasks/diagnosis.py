@@ -77,7 +77,7 @@ class Diagnosis:
     """Why a command has failed."""
 
     cause: str
-    """One line of its output."""
+    """The line of the output that shows the cause."""
     remedy: str
     has_started: bool = True
 

@@ -23,18 +23,11 @@ class MergeSides:
     theirs: Tree
     now: Snapshot
     contents: Mapping[str, bytes]
-    """By blob id, as far as the merge needs them."""
+    """The contents that the merge needs, by blob id."""
 
 
 async def read_sides(files: FileReader, workspace: str, proposed: Proposed, after: int = 0) -> MergeSides:
-    """The trees of a proposal's merge.
-
-    Args:
-        files: reads the workspace.
-        workspace: its name.
-        proposed: what is to be merged.
-        after: the newest snapshot must hold this change.
-    """
+    """Read the trees of a proposal's merge, from a snapshot that includes the change `after`."""
     paths = [edit.path for edit in proposed.edits]
     base = {edit.path: edit.base for edit in proposed.edits if edit.base is not None}
     theirs = {edit.path: edit.result for edit in proposed.edits if edit.result is not None}
@@ -58,7 +51,7 @@ async def read_sides(files: FileReader, workspace: str, proposed: Proposed, afte
 async def _contents(
     files: FileReader, workspace: str, proposed: Proposed, others: Sequence[SeenFile], blobs: Collection[str]
 ) -> Mapping[str, bytes]:
-    """The contents of these blobs, which are the proposal's or others'."""
+    """Return the contents of these blobs, which are the proposal's or others'."""
     held = {
         edit.result.blob: edit.content
         for edit in proposed.edits
@@ -77,7 +70,7 @@ async def _contents(
 
 
 async def _version(files: FileReader, workspace: str, path: str, entry: Entry) -> SeenFile:
-    """An earlier version of a file, with the place of its content."""
+    """Return an earlier version of a file, with the place of its content."""
     versions = await files.workspaces.versions(workspace, path)
     return next((one for one in reversed(versions) if one.entry == entry), SeenFile(path, entry))
 
@@ -85,15 +78,10 @@ async def _version(files: FileReader, workspace: str, path: str, entry: Entry) -
 def possible_renames(
     paths: Collection[str], base: Tree, changes: Sequence[Change]
 ) -> tuple[dict[str, Entry], dict[str, Entry]]:
-    """The other files that others have added since, and those that they have deleted, as they were.
+    """Return the files outside `paths` that the changes have added, and those they have deleted.
 
     git has to see both: else it takes a file for the new name of one that is merely similar. Only files that
     were moved as they are can be left out, as git would pair them first.
-
-    Args:
-        paths: the proposal's files.
-        base: what they were before.
-        changes: all since then.
     """
     before, after = dict[str, Entry | None](), dict[str, Entry | None]()
     for change in changes:

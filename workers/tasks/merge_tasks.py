@@ -38,7 +38,7 @@ from codeconvoy.workers.tasks.merge_sides import MergeSides, read_sides
 from codeconvoy.workers.tasks.task_handler import Executor
 
 MAX_INTENTS = 20
-"""Of a side: the latest."""
+"""The number of a side's latest intents that an agent is shown."""
 
 
 class MergeTasks(Executor):
@@ -96,7 +96,7 @@ class MergeTasks(Executor):
         return msgspec.structs.replace(result, keeps_own_lines=is_same)
 
     async def _unite(self, workspace: str, merged: MergedTree) -> MergedTree:
-        """Merge files by `merge=union`, if the workspace's `.gitattributes` say so."""
+        """Merge the files for which the workspace's `.gitattributes` set `merge=union`."""
         names = names_above(clash.path for clash in merged.clashes)
         read = (await self._files.snapshot(workspace, names)).files.values()
         with Attributes({file.path: file.content for file in read if file.content is not None}) as attributes:
@@ -136,7 +136,7 @@ class MergeTasks(Executor):
 
 
 def intents_of(changes: Sequence[Change], path: str) -> tuple[Intent, ...]:
-    """What the latest changes of a file were made for."""
+    """Return the intents of a file's latest changes."""
     found = [Intent(one.role, one.summary) for one in changes if any(file.path == path for file in one.files)]
     return tuple(found[-MAX_INTENTS:])
 
@@ -144,7 +144,7 @@ def intents_of(changes: Sequence[Change], path: str) -> tuple[Intent, ...]:
 def merge_context(
     task: Task, clash: Clash, ours: tuple[Intent, ...], theirs: tuple[Intent, ...], snapshot: int
 ) -> Context:
-    """What an agent is shown of a file that git could not merge.
+    """Return an agent's context for a file that git could not merge.
 
     Raises:
         AgentError: it can't be merged by regions.
@@ -165,7 +165,7 @@ def merge_context(
 def merged_edits(
     proposed: Proposed, now: Snapshot, merged: MergedTree, known: Mapping[str, bytes]
 ) -> tuple[Edit, ...]:
-    """The merged tree as edits of the newest snapshot. `known` are contents by blob id."""
+    """Return the merged tree as edits of the newest snapshot. `known` are contents by blob id."""
     given = {edit.path: edit for edit in proposed.edits}
     contents = {**known, **{blob_id(file.content): file.content for file in merged.merged}}
     contents |= {

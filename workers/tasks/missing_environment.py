@@ -51,7 +51,7 @@ class Lack:
     """Something that the sandbox lacks."""
 
     thing: str
-    """What the check needs. In `_LACKS`, this and the remedy may contain the `{name}` of a pattern."""
+    """The missing thing. In `_LACKS`, this and the remedy may contain the `{name}` of a pattern."""
     remedy: str
     line: str = ""
     """The line of the output that shows it."""
@@ -99,11 +99,9 @@ _ENVIRON = re.compile(r"<frozen os>|/os\.py\b|\benviron\b")
 
 
 def find_lack(output: str, is_ignored_file: Callable[[str], bool] = lambda path: False) -> Lack | None:
-    """Return what a failed check lacks; None if its output does not show that.
+    """Return the thing that a failed check lacks; None if its output shows none.
 
-    Args:
-        output: what the check has printed.
-        is_ignored_file: whether a path of the output names a file that only the user's clone has.
+    `is_ignored_file` tests whether a printed path names a file that only the user's clone has.
     """
     lines = _error_lines(output)
     for line in filter(_NO_FILE.search, lines):

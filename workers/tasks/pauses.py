@@ -19,7 +19,7 @@ from codeconvoy.workers.tasks.redact_results import MAX_CHARS
 PAUSE_SECONDS = 90
 """The longest pause that one report announces."""
 REPORT_SECONDS = 60
-"""Until a pause that goes on is reported again."""
+"""The interval at which a continuing pause is reported again."""
 
 
 class Pauses:
@@ -39,7 +39,7 @@ class Pauses:
         """When each paused job needs its next report, on the loop's clock."""
 
     def check_start(self, task: Task) -> None:
-        """Raise `DiskFull` if an agent must not start. Landing and publishing go on while they can."""
+        """Raise `DiskFull` if an agent must not start. Landing and publishing continue while they can."""
         if task.role not in SERVICE_ROLES and (full := find_full_disk(self._folders)):
             raise full
 
@@ -52,7 +52,7 @@ class Pauses:
             raise DiskFull(f"the disk of the repository is full: {reason}")
 
     async def is_paused(self, task: Task) -> bool:
-        """Return whether the time of a running task stands still, since it may be unable to finish."""
+        """Return whether a running task's clock is paused, since the task may be unable to finish."""
         if self._is_broker_away():
             return True
         if task.role not in SERVICE_ROLES and (full := find_full_disk(self._folders)):

@@ -104,7 +104,7 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
 
 
 def _is_ignored_file(tree: SnapshotTree, directory: str, printed: str) -> bool:
-    """Whether a path that a check has printed is a file of the user's clone that git ignores."""
+    """Return whether a path that a check has printed is a file of the user's clone that git ignores."""
     if not tree.clone:
         return False
     _, is_absolute, inside = printed.partition(f"/{CHECKOUT}/")

@@ -46,21 +46,21 @@ class ProposalWriter:
     """Notified when an answer may be there."""
 
     def record(self, task: Task, payload: ProposalPayload) -> ProposalRecord:
-        """The answer to a task's round."""
+        """Return the answer to a task's round."""
         return self.of_round(task.workspace, task.job_id, task.task_id, task.round, payload)
 
     def further(self, task: Task, task_id: str, payload: ProposalPayload) -> ProposalRecord:
-        """A record that a task needs besides its answer, with a task id of its own."""
+        """Return a record that a task needs besides its answer, with a task id of its own."""
         return self.of_round(task.workspace, task.job_id, task_id, 1, payload)
 
     def ownerless(self, workspace: str, task_id: str, payload: ProposalPayload) -> ProposalRecord:
-        """A record that belongs to no job: it counts whichever job ends."""
+        """Return a record that belongs to no job: it counts whichever job ends."""
         return self.of_round(workspace, "", task_id, 1, payload)
 
     def of_round(
         self, workspace: str, job_id: str, task_id: str, round_: int, payload: ProposalPayload
     ) -> ProposalRecord:
-        """A record about a round of a task."""
+        """Return a record about a round of a task."""
         return ProposalRecord(
             workspace=workspace,
             job_id=job_id,
@@ -72,7 +72,7 @@ class ProposalWriter:
         )
 
     def outgoing(self, record: ProposalRecord) -> Outgoing:
-        """The record as it is written."""
+        """Return the record as it is written."""
         return Outgoing(self.topic, record.workspace, self.encode(record))
 
     async def append(self, record: ProposalRecord) -> None:
@@ -84,7 +84,7 @@ class ProposalWriter:
         await self.producer.write(self.tracing.stamped([self.outgoing(record) for record in records]))
 
     async def store(self, record: ProposalRecord) -> None:
-        """Write a record to the log of results. When this returns it is there."""
+        """Write a record to the log of results, and wait until it is acknowledged."""
         stored = StoredResult(proposal=record)
         await self._write(Outgoing(self.results, record.task_id, self.encode(stored)))
 

@@ -10,7 +10,7 @@ from codeconvoy.schemas.votes import MAX_BALLOT_CHARS
 from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000
-"""Of a text; longer ones are cut."""
+"""The length at which a text is cut."""
 _WORDS = ("question", "summary", "message", "reason", "remedy", "detail", "comments", "name")
 """Fields that hold an agent's or a program's own words."""
 
@@ -18,7 +18,7 @@ S = TypeVar("S", bound=msgspec.Struct)
 
 
 def redact_payload(payload: ProposalPayload, redact: Redact) -> ProposalPayload:
-    """The payload without secrets in its summary, reason and result."""
+    """Return the payload without secrets in its summary, reason and result."""
     if isinstance(payload, Proposed):
         weakened = tuple(_redact_words(finding, redact) for finding in payload.weakened)
         result = _redact_result(payload.result, redact)
@@ -43,7 +43,7 @@ def _redact_result(result: Result, redact: Redact) -> Result:
 
 
 def _redact_words(words: S, redact: Redact) -> S:
-    """A struct without secrets in those of its fields that hold words."""
+    """Return a struct without secrets in its free-text fields."""
     held = {name: getattr(words, name) for name in _WORDS if name in words.__struct_fields__}
     clean = {
         name: clean_text(text, redact)
@@ -55,5 +55,5 @@ def _redact_words(words: S, redact: Redact) -> S:
 
 
 def clean_text(text: str, redact: Redact, limit: int = MAX_CHARS) -> str:
-    """The text without secrets, and with a mark for what is no character: it may come from anywhere."""
+    """Return a text of any origin without secrets, and with invalid characters replaced."""
     return redact(text).encode("utf-8", "replace").decode()[:limit]

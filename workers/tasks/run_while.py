@@ -11,7 +11,7 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.workers.backoff import sleep_unless
 
 LOOK_SECONDS = 1.0
-"""Between two looks, unless a hint comes sooner."""
+"""The interval between two calls of `is_wanted`, unless the hint is set sooner."""
 
 T = TypeVar("T")
 
@@ -25,14 +25,10 @@ async def run_while(
     hint: asyncio.Event | None = None,
     is_paused: Callable[[], Awaitable[bool]] | None = None,
 ) -> T | None:
-    """Run the work; None if it is no longer wanted. It has ended when this returns.
+    """Run work for at most `seconds`; cancel it and return None once `is_wanted` returns False.
 
-    Args:
-        is_wanted: looked at now and then.
-        work: what is to be done.
-        seconds: how long it may take. Time in which Redis is unavailable does not count.
-        hint: set by others if it is time for a look.
-        is_paused: whether the time since the last look does not count either.
+    `is_wanted` is polled, and also called when `hint` is set. Time does not count while Redis is unavailable
+    or `is_paused` returns True. The work has ended when this returns.
 
     Raises:
         AgentError: it was not done in time.

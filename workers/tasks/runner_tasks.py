@@ -120,7 +120,7 @@ class RunnerTasks(Executor):
         return await compare(run, tree, [read_base])
 
     async def _try(self, commands: SnapshotCommands, task: Task, work: TrialWork) -> Tested:
-        """Run the check with a tester's tests. A check that failed all along blames nobody."""
+        """Run the check with a tester's tests. A check that failed without them too is no regression."""
 
         async def run(files: SnapshotTree) -> Tested:
             return result_of(await commands.run(work.command, files, task.deadline_seconds / 4))

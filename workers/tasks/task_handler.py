@@ -1,9 +1,9 @@
 """Handles the tasks of one role: all that the kinds of work have in common.
 
-    1. Is anybody still waiting for this round? If not, nothing is done.
-    2. Is there a stored result? Then it is proposed again.
-    3. Else the role's executor does the work, within the task's deadline, while somebody waits for it.
-    4. What cost a model's tokens or minutes of computing is stored on `results`: it is paid for once.
+    1. If the round is over already, nothing is done.
+    2. If there is a stored result, it is proposed again.
+    3. Otherwise the role's executor does the work, until the task's deadline or the end of the round.
+    4. A result that cost tokens or minutes of computing is stored on `results`, so it is paid for once.
     5. The record for `proposals` goes to the pool engine, which writes it and then commits the task's offset.
 
 A task that can't be done is answered as well: by `Void`, or `Unmerged` for a merge. The gate's tasks
@@ -64,10 +64,10 @@ VISIBLE_SECONDS = 10.0
 MAX_REMEMBERED = 1_000
 """Files whose last task is remembered."""
 MAX_DELAYS = 10_000
-"""Rounds of tasks of which it is remembered what delays them."""
+"""The number of rounds whose delays are remembered."""
 DELAYED_TRIES = 3
-"""Tries for which a service was away before the job is told: a task that was delayed is given up at its
-deadline, also if others are still done. An outage of some seconds is no reason for that."""
+"""Tries that find a service unavailable before the delay is reported to the job. The job gives up a
+delayed task at its deadline, and an outage of a few seconds is no reason for that."""
 WRITE_SECONDS = 4.0
 """A cancelled task waits so long for its result to be written: less than a worker gives its tasks to end."""
 STORE_SECONDS = (0.5, 2.0)
@@ -77,7 +77,7 @@ MAX_QUEUED = 32
 """A job's proposals in the gate's queue, from which on its agents begin no new task: in a longer queue, more
 of them conflict and are done again."""
 _EXHAUSTED = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN)
-"""What a machine can run out of for a while: disk, files, memory, processes."""
+"""Errors of resources that a machine may lack for a while: disk, files, memory, processes."""
 
 logger = logging.getLogger(__name__)
 
@@ -86,8 +86,7 @@ class Executor(Protocol):
     """Does the work of a role's tasks."""
 
     async def execute(self, task: Task) -> ProposalPayload | None:
-        """What the task comes to; None if nothing is left to be answered. Cancelling it ends whatever it
-        started.
+        """Do a task; return None if it needs no outcome any more. Cancelling this stops all that it started.
 
         Raises:
             AgentError, BadInput: the task can't be done; its round ends with the reason.
@@ -96,7 +95,7 @@ class Executor(Protocol):
         ...
 
     async def close(self) -> None:
-        """Give up whatever is held."""
+        """Release connections and processes."""
         ...
 
 
@@ -116,8 +115,7 @@ class TaskHandler(Handler):
         folders: Sequence[Path] = (),
         is_broker_away: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`reader` is closed with the handler: what it was given reads the logs by it. No agent starts while
-        the disk of one of the `folders` is full."""
+        """`reader` is closed with the handler. No agent starts while a disk of the `folders` is full."""
         self._pauses = Pauses(writer, redact, folders, is_broker_away)
         self._executor, self._codec = executor, codec
         self._workspaces, self._records, self._writer = workspaces, records, writer
@@ -163,10 +161,10 @@ class TaskHandler(Handler):
     async def _handle(self, record: Record, task: Task) -> Sequence[Outgoing]:
         if not await is_awaited(self._workspaces, task):
             return ()
-        made = await self._stored(task)
+        made = await self._load_stored(task)
         if made is None and not task.is_last_call:
             self._pauses.check_start(task)
-            await self._see_earlier(record.key)
+            await self._wait_for_previous(record.key)
             made = await self._execute(task) if await self._wait_for_room(task) else None
         if made is None:
             return ()
@@ -175,7 +173,7 @@ class TaskHandler(Handler):
         if kind.continues_round:
             # The next merge of this file is made on top of this one, or it would be overtaken.
             await self._writer.append(made)
-            await self._decided(task, task.deadline_seconds)
+            await self._wait_until_decided(task, task.deadline_seconds)
             return ()
         if not kind.follows_close:  # a closed job's rounds are forgotten, so nobody can wait for one
             self._last[record.key] = task
@@ -224,13 +222,13 @@ class TaskHandler(Handler):
 
     # Tasks of one file ------------------------------------------------------------------------------
 
-    async def _see_earlier(self, key: str) -> None:
+    async def _wait_for_previous(self, key: str) -> None:
         """Wait until the task before this one in its lane is decided, so that its change is seen."""
         before = self._last.pop(key, None)
         if before is not None:
-            await self._decided(before, VISIBLE_SECONDS)
+            await self._wait_until_decided(before, VISIBLE_SECONDS)
 
-    async def _decided(self, task: Task, seconds: float) -> None:
+    async def _wait_until_decided(self, task: Task, seconds: float) -> None:
         """Wait until a task's proposal was answered or queued, or is being merged by another try."""
 
         async def look() -> bool | None:
@@ -244,8 +242,8 @@ class TaskHandler(Handler):
 
     # Results ----------------------------------------------------------------------------------------
 
-    async def _stored(self, task: Task) -> ProposalRecord | None:
-        """The result of an earlier delivery."""
+    async def _load_stored(self, task: Task) -> ProposalRecord | None:
+        """Return the result of an earlier delivery."""
         kind = kind_of(task.work)
         if not kind.is_stored:
             return None
@@ -255,7 +253,7 @@ class TaskHandler(Handler):
         return None
 
     async def _execute(self, task: Task) -> ProposalRecord | None:
-        """Do the work, and store what it came to.
+        """Do the work, and store its result.
 
         Raises:
             Unavailable: it can't be done now.
@@ -334,7 +332,7 @@ def should_wait(task: Task, unavailable: Unavailable) -> bool:
 
 
 async def is_awaited(workspaces: Workspaces, task: Task) -> bool:
-    """Whether the task's round, or its try to merge, has no answer yet."""
+    """Return whether the task's round, or its try to merge, has no answer yet."""
     known = await workspaces.round(task.workspace, task.task_id)
     if known.number > task.round or (known.number == task.round and known.answer is not None):
         return False
@@ -344,7 +342,7 @@ async def is_awaited(workspaces: Workspaces, task: Task) -> bool:
 
 
 def merge_of(payload: ProposalPayload) -> MergeTry | None:
-    """The try to merge that a record comes from."""
+    """Return the try to merge that a record comes from."""
     return payload.merge if isinstance(payload, Proposed | Unmerged) else None
 
 
@@ -355,7 +353,7 @@ def failure(
     is_over_budget: bool = False,
     refusal: Refusal | None = None,
 ) -> ProposalPayload:
-    """The answer to a task that can't be done."""
+    """Return the answer to a task that can't be done."""
     if kind_of(task.work).failure is Unmerged:
         assert task.merge is not None, "only a merge has a try that can fail"
         return Unmerged(merge=task.merge, reason=reason)

@@ -23,7 +23,7 @@ DEFAULT_TARGET = "py39"
 
 
 def make_agent(role: Role) -> Agent:
-    """The agent that does this role's work.
+    """Return the agent that does this role's work.
 
     Options: `rules` (needed), and `target_version`, the oldest Python that the code is for
     (`py39`).
@@ -57,7 +57,7 @@ class RuleAgent:
         self._name, self._rules, self._target = name, rules, target_version
 
     async def work(self, context: Context) -> Answer:
-        """The edit of the task's file.
+        """Return the edit of the task's file.
 
         Raises:
             AgentError: not this agent's kind of task, or ruff can't be run.
@@ -67,7 +67,7 @@ class RuleAgent:
         return await (self._edit_carefully(context) if context.task.feedback else self._edit(context))
 
     async def close(self) -> None:
-        """Nothing is held between calls."""
+        """Do nothing: the agent holds no resources."""
 
     async def _edit(self, context: Context) -> Edits:
         path, content = context.file.path, context.file.content
@@ -78,7 +78,7 @@ class RuleAgent:
         return self._answer(path, content, rewrite.content, rewrite.done)
 
     async def _edit_carefully(self, context: Context) -> Edits:
-        """After a rejection: only the rules that, one by one, break nothing that a reviewer sees."""
+        """Edit after a rejection: apply only those rules that cause no regression, one by one."""
         path, content = context.file.path, context.file.content
         refusal = _why_not(path, content)
         if refusal or content is None:
@@ -92,7 +92,7 @@ class RuleAgent:
         return self._answer(path, content, kept, done)
 
     def _answer(self, path: str, before: bytes, after: bytes, done: Mapping[str, int]) -> Edits:
-        """The edit, unless nothing changed; a rewrite that broke the syntax is never an answer."""
+        """Return the edit, unless nothing changed; a rewrite that broke the syntax is never an answer."""
         if after == before:
             return Edits((), summary=f"{self._name}: nothing to change")
         if isinstance(parse(after), Unparsable):
@@ -127,14 +127,14 @@ class ReviewerAgent:
         return Vote(approved=not blocking(found), comments=comments)
 
     async def close(self) -> None:
-        """Nothing is held between calls."""
+        """Do nothing: the agent holds no resources."""
 
 
 class TesterAgent:
     """Writes characterisation tests of what a module offered before it was worked on."""
 
     async def work(self, context: Context) -> Answer:
-        """The test file, or no edit where the file can't be imported or does not parse.
+        """Return the test file, or no edit where the file can't be imported or does not parse.
 
         Raises:
             AgentError: not a task for a tester.
@@ -154,11 +154,11 @@ class TesterAgent:
         return Edits((FileEdit(test_path, content),), summary=f"characterises {subject.path}")
 
     async def close(self) -> None:
-        """Nothing is held between calls."""
+        """Do nothing: the agent holds no resources."""
 
 
 def blocking(found: tuple[Regression, ...]) -> tuple[Regression, ...]:
-    """Those of the problems that a version is rejected for."""
+    """Return the problems for which a version is rejected."""
     return tuple(problem for problem in found if problem.blocking)
 
 
@@ -167,7 +167,7 @@ def _remarks(found: tuple[Regression, ...]) -> tuple[Regression, ...]:
 
 
 def _tree(path: str, content: bytes | None) -> ast.Module | str:
-    """The syntax tree, or why there is none to work on."""
+    """Return the syntax tree, or why there is none to work on."""
     if content is None:
         return f"{path} does not exist"
     if not is_python(path):
@@ -177,7 +177,7 @@ def _tree(path: str, content: bytes | None) -> ast.Module | str:
 
 
 def _why_not(path: str, content: bytes | None) -> str:
-    """Why rules can't be applied to the text; empty where they can."""
+    """Return why rules can't be applied to a file; empty if they can."""
     tree = _tree(path, content)
     if isinstance(tree, str):
         return tree

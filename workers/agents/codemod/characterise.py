@@ -139,12 +139,9 @@ def is_importable(path: str) -> bool:
 
 
 def characterise(path: str, test_path: str, tree: ast.Module) -> bytes | None:
-    """The text of a test file for the module, in unittest's style; None where nothing can be said.
+    """Return a unittest file for a module; None if no test can be derived.
 
-    Args:
-        path: the module's file, normalised.
-        test_path: where the tests will be, normalised; it says where the repository's root is.
-        tree: the module.
+    Both paths are normalised. The test finds the repository's root from `test_path`.
     """
     if not is_importable(path):
         return None

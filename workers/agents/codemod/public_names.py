@@ -15,7 +15,7 @@ from codeconvoy.workers.source_code.python_names import Block, assigned_names, b
 
 
 class Kind(StrEnum):
-    """What a name stands for."""
+    """The kind of object that a name is bound to."""
 
     FUNCTION = "function"
     CLASSMETHOD = "classmethod"
@@ -37,32 +37,32 @@ NOT_LITERAL = object()
 
 @dataclass(frozen=True, slots=True)
 class PublicName:
-    """What the text says of one name."""
+    """The facts about one name that follow from the source."""
 
     kind: Kind
     line: int
     certain: bool = True
-    """It is bound once, whatever happens when the module is imported."""
+    """The name is bound exactly once, on every path through the module."""
     signature: str | None = None
     """Parameters with literal defaults by `repr` and others as `?`; None where it can't be known."""
     value: object = None
-    """Of a constant; of an import, the module that it comes from."""
+    """The value of a constant, or the module from which a name is imported."""
     bases: tuple[str, ...] | None = None
-    """Of a class: `__name__` of each, without `object`; None where it can't be known."""
+    """The `__name__` of each base of a class, except `object`; None if it is unknown."""
     members: Mapping[str, "PublicName"] = field(default_factory=dict)
-    """Of a class: its methods and attributes."""
+    """The methods and attributes of a class."""
 
 
 @dataclass(frozen=True, slots=True)
 class Surface:
-    """What the text of a module says of its names."""
+    """The public names of a module, as its source defines them."""
 
     names: Mapping[str, PublicName]
     exported: tuple[str, ...] | None
     """`__all__`, where it is one literal; else None."""
 
     def public(self, path: str) -> Mapping[str, PublicName]:
-        """The names that others may use.
+        """Return the names that others may use.
 
         Imported names are the module's own affair, unless `__all__` says otherwise or the module
         is a package's `__init__`, whose imports from the package are how it offers what is in it.
@@ -88,7 +88,7 @@ def _offers(path: str, definition: PublicName) -> bool:
 
 
 def surface(tree: ast.Module) -> Surface:
-    """What the module offers."""
+    """Return the public names of a module."""
     names = _definitions(tree.body, _Scope(tree))
     exported = names.get("__all__")
     listed: tuple[str, ...] | None = None
@@ -98,7 +98,7 @@ def surface(tree: ast.Module) -> Surface:
 
 
 class _Scope:
-    """What has to be known of the whole module to say what one name is."""
+    """The facts about a whole module that are needed to classify one of its names."""
 
     def __init__(self, tree: ast.Module) -> None:
         self.shared: set[str] = set()
@@ -106,7 +106,7 @@ class _Scope:
         self.touched: set[str] = set()
         """Names whose value something may change in place."""
         self.aliases: dict[str, str] = {}
-        """What an imported name is called where it comes from."""
+        """The original name of each imported name."""
         assigned = set(assigned_names(tree))
         self.classes = {node.name for node in ast.walk(tree) if isinstance(node, ast.ClassDef)} - assigned
         for node in ast.walk(tree):
@@ -128,7 +128,7 @@ class _Scope:
 
 
 def _definitions(body: Sequence[ast.stmt], scope: _Scope) -> dict[str, PublicName]:
-    """What the statements of a module or class bind, in order of first binding."""
+    """Return the names that a module or class binds, in the order of their first binding."""
     found: dict[str, PublicName] = {}
     for name, statement, blocks in bindings(body):
         runs = [_runs(block) for block in blocks]
@@ -152,7 +152,7 @@ def _runs(block: Block) -> bool | None:
 
 
 def _known(test: ast.expr) -> bool | None:
-    """Whether a condition on `sys.version_info` holds on every Python that is still in use (3.9 on)."""
+    """Return whether a condition on `sys.version_info` holds on every Python from 3.9 on."""
     match test:
         case ast.UnaryOp(op=ast.Not(), operand=operand):
             known = _known(operand)
@@ -210,7 +210,7 @@ def _describe(name: str, statement: ast.stmt, scope: _Scope) -> PublicName | Non
 
 
 def _assigned(name: str, value: ast.expr, line: int, scope: _Scope, *, whole: bool) -> PublicName:
-    """A name that is bound to a value: a constant if that is a literal which nothing changes."""
+    """Return a name that is bound to a value: a constant if that is a literal which nothing changes."""
     literal = _literal(value) if whole else NOT_LITERAL
     if literal is NOT_LITERAL or (isinstance(literal, list | dict) and name in scope.touched):
         return PublicName(Kind.OTHER, line)
@@ -218,7 +218,7 @@ def _assigned(name: str, value: ast.expr, line: int, scope: _Scope, *, whole: bo
 
 
 def _literal(value: ast.expr) -> object:
-    """The value of a literal that is written the same in every process, which a set is not."""
+    """Return the value of a literal that is written the same in every process, which a set is not."""
     if any(isinstance(node, ast.Set | ast.Call) for node in ast.walk(value)):
         return NOT_LITERAL
     try:
@@ -242,7 +242,7 @@ def _function(node: ast.FunctionDef | ast.AsyncFunctionDef) -> PublicName:
 
 
 def signature(arguments: ast.arguments) -> str | None:
-    """The parameters in one form: annotations left out, defaults by value.
+    """Return the parameters in one form: annotations left out, defaults by value.
 
     None where a name is mangled (`__a` in a class), which its text alone does not show.
     """
@@ -285,7 +285,7 @@ def _class(node: ast.ClassDef, scope: _Scope) -> PublicName:
 
 
 def _base(base: ast.expr, scope: _Scope) -> str | None:
-    """What the base class calls itself, or None: aliases and computed bases."""
+    """Return the `__name__` of a base class; None for aliases and computed bases."""
     match base:
         case ast.Attribute(attr=attr):
             return attr

@@ -31,20 +31,16 @@ class Regression:
     blocking: bool = True
 
     def comment(self, path: str) -> str:
-        """For people: where, what, by which rule."""
+        """Format the problem for people: its place, its message and its rule."""
         return f"{path}:{self.line}: {self.message} [{self.rule}]"
 
 
 async def problems(
     path: str, before: bytes | None, after: bytes | None, target_version: str
 ) -> tuple[Regression, ...]:
-    """What the change from one text to the other broke, at most 50 findings.
+    """Return up to 50 regressions between two versions of a file. None stands for an absent file.
 
-    Args:
-        path: names the file in lint rules; nothing is read from it.
-        before: the text before, None: it did not exist.
-        after: the text now, None: it was deleted.
-        target_version: the oldest Python that the code is for, as ruff writes it.
+    `path` is only matched by lint rules, and is not read. `target_version` is written as for ruff.
 
     Raises:
         AgentError: the linter could not be run.
@@ -85,7 +81,7 @@ async def _new_findings(path: str, before: bytes, after: bytes, target_version: 
 
 
 def _same(finding: RuffFinding) -> tuple[str, str]:
-    """What makes two findings one: lines move, also those that a message names."""
+    """Return the key under which two findings are equal. It ignores line numbers, also those in messages."""
     return finding.rule, finding.message.split(" from line ")[0]
 
 
@@ -116,7 +112,7 @@ def _lost_members(
 
 
 def _methods(definition: PublicName) -> Mapping[str, PublicName]:
-    """The public methods of a class; what its base classes give can't be seen here."""
+    """Return the public methods of a class; what its base classes give can't be seen here."""
     return {
         name: member
         for name, member in definition.members.items()

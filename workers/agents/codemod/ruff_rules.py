@@ -53,7 +53,7 @@ async def _ruff(arguments: Sequence[str], content: bytes) -> bytes:
 async def findings(
     path: str, content: bytes, select: Collection[str], target_version: str
 ) -> tuple[RuffFinding, ...]:
-    """What ruff finds in the text by these rules.
+    """Return ruff's findings in a text under these rules.
 
     Raises:
         AgentError: ruff could not be run on it.
@@ -82,7 +82,7 @@ class RuffRules:
     target_version: str
 
     async def rewrite(self, path: str, content: bytes, rules: Collection[str] = ()) -> Rewrite:
-        """The text with the safe fixes of these rules (all of them if none is named) applied.
+        """Return the text with the safe fixes of these rules (all of them if none is named) applied.
 
         Raises:
             AgentError: ruff could not be run on it.

@@ -10,7 +10,7 @@ from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 @dataclass(frozen=True, slots=True)
 class Rewrite:
-    """What a rule set made of a text."""
+    """The result of applying a rule set to a text."""
 
     content: bytes
     done: Mapping[str, int]
@@ -21,7 +21,7 @@ class RuleSet(Protocol):
     """Rewrites source text by rules, without changing what it means."""
 
     async def rewrite(self, path: str, content: bytes, rules: Collection[str] = ()) -> Rewrite:
-        """The text with these rules (all of the set, if none is named) applied.
+        """Return the text with these rules (all of the set, if none is named) applied.
 
         Raises:
             AgentError: the text could not be worked on.
@@ -38,12 +38,12 @@ class Unparsable:
 
 
 def is_python(path: str) -> bool:
-    """True where the path says that the file is Python source."""
+    """Return whether a path names a Python source file."""
     return path.endswith((".py", ".pyi"))
 
 
 def parse(content: bytes) -> ast.Module | Unparsable:
-    """The syntax tree of the text, which declares its own encoding (PEP 263)."""
+    """Return the syntax tree of the text, which declares its own encoding (PEP 263)."""
     try:
         return python_tree(content)
     except SyntaxError as error:

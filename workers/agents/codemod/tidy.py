@@ -28,7 +28,7 @@ _SPACE_BEFORE: Mapping[str, str] = {
     "ExceptHandler": "whitespace_after_except",
 }
 _NEEDS_PARENTHESES = (cst.Tuple, cst.GeneratorExp, cst.Yield, cst.NamedExpr)
-"""Where parentheses mean something, or (tuples) are a matter of taste."""
+"""Nodes whose parentheses have a meaning, and tuples, for which they are a matter of taste."""
 
 _Node = TypeVar("_Node", bound=cst.CSTNode)
 
@@ -71,11 +71,11 @@ class _Tidy(cst.CSTTransformer):
     def leave_ExceptHandler(
         self, original_node: cst.ExceptHandler, updated_node: cst.ExceptHandler
     ) -> cst.ExceptHandler:
-        """`except (a):`; with a name after it a space is there already."""
+        """Remove the parentheses of `except (a):`. If a name follows, the space before it exists already."""
         return self._unwrap(updated_node, "type")
 
     def _unwrap(self, node: _Node, operand: str) -> _Node:
-        """The node, without parentheses around its operand."""
+        """Return the node, without parentheses around its operand."""
         value = getattr(node, operand)
         if "parentheses" not in self.rules or value is None or not value.lpar:
             return node
@@ -123,7 +123,7 @@ class _Tidy(cst.CSTTransformer):
     def leave_IndentedBlock(
         self, original_node: cst.IndentedBlock, updated_node: cst.IndentedBlock
     ) -> cst.IndentedBlock:
-        """A `pass` beside other statements."""
+        """Remove a `pass` beside other statements."""
         body = updated_node.body
         needless = [statement for statement in body if _is_bare_pass(statement)]
         if "pass" not in self.rules or not needless or len(body) == 1:
@@ -190,7 +190,7 @@ def _lines(
     leading: Sequence[cst.EmptyLine],
     trailing: cst.TrailingWhitespace,
 ) -> list[cst.SimpleStatementLine]:
-    """A line for each of the statements."""
+    """Return a line for each of the statements."""
     lines = [
         cst.SimpleStatementLine((statement.with_changes(semicolon=cst.MaybeSentinel.DEFAULT),))
         for statement in body
@@ -201,7 +201,7 @@ def _lines(
 
 
 def tidy(content: bytes, rules: Collection[str] = RULES) -> tuple[bytes, Mapping[str, int]]:
-    """The text with the rules applied, and how often each of them was. Encoding and line ends stay.
+    """Return the text with the rules applied, and how often each of them was. Encoding and line ends stay.
 
     Raises:
         AgentError: libcst can't read the text.

@@ -18,12 +18,12 @@ _OPERANDS = {
     ast.AsyncFor: "iter",
     ast.ExceptHandler: "type",
 }
-"""The operand of each keyword that may stand in needless parentheses."""
+"""The operand of each keyword that may have needless parentheses."""
 _DEFINITIONS = (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
 
 
 def may_be_tidied(content: bytes) -> bool:
-    """False where no rule applies; True where one may, or where this can't be told."""
+    """Return False if certainly no rule applies."""
     tree = parse(content)
     if isinstance(tree, Unparsable):
         return True
@@ -57,7 +57,7 @@ def _suites(node: ast.AST) -> Iterator[list[ast.stmt]]:
 
 
 def _suite_is_candidate(node: ast.AST, suite: list[ast.stmt], lines: Sequence[bytes]) -> bool:
-    """A `pass` too many, a semicolon, or a body on the line of its keyword."""
+    """Look for a needless `pass`, a semicolon, or a body on the line of its keyword."""
     if len(suite) > 1 and any(isinstance(statement, ast.Pass) for statement in suite):
         return True
     own = suite[1:] if isinstance(node, _DEFINITIONS) else suite

@@ -15,7 +15,7 @@ class TidyRules:
     """`tidy` as a rule set. It runs on a thread: some 200 ms for 1,000 lines."""
 
     async def rewrite(self, path: str, content: bytes, rules: Collection[str] = ()) -> Rewrite:
-        """The text with these rules (all of them if none is named) applied.
+        """Return the text with these rules (all of them if none is named) applied.
 
         Raises:
             AgentError: the text can't be read.

@@ -78,7 +78,7 @@ def objection_to(
 
 
 def protected_edits(task: Task, made: Collected) -> Objection | None:
-    """Edits of files that the job protects."""
+    """Object to edits of files that the job protects."""
     if not (paths := protected_paths(task.terms.protect, ((edit.path, edit.after) for edit in made.edits))):
         return None
     named = messages.listed(paths)
@@ -87,14 +87,14 @@ def protected_edits(task: Task, made: Collected) -> Objection | None:
 
 
 def unapplied_work(files: Sequence[LeftOut]) -> Objection:
-    """Edits that are only in a stash or on another branch."""
+    """Object to edits that are only in a stash or on another branch."""
     named = messages.listed([f"{file.path} ({file.reason})" for file in files])
     reason = f"it left edits outside its working tree: {_brief(named, len(files))}"
     return Objection(reason, messages.side_work_message(named), is_final=True)
 
 
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
-    """Files whose edits would undo the work of others. The caller adds the notice that shows this work."""
+    """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
     named = _brief(messages.listed([one.path for one in undoings]), len(undoings))
     marked = {one.path: MARKED for one in undoings if one.question == MARKED}
     message = messages.conflict_message(marked) if marked else ""
@@ -113,13 +113,13 @@ def _excess(made: Collected) -> str:
 
 
 def failed_check(command: str, output: str) -> Objection:
-    """A check that fails because of the agent's edits."""
+    """Object to edits that make the check fail."""
     last = output.strip().rpartition("\n")[2][:MAX_QUOTE_CHARS]
     return Objection(f"the check fails with its edits: {last}", messages.check_message(command, output))
 
 
 def outside_of(task: Task, work: EditWork, paths: Sequence[str]) -> list[str]:
-    """Those of the paths that the task may not write."""
+    """Return the paths that the task may not write."""
     if work.tests is not None:
         paths = [path for path in paths if not matches(work.tests.writes, path)]
     if task.path:

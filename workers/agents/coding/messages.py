@@ -18,7 +18,7 @@ MAX_LISTED = 50
 """Files that a message names."""
 MAX_FILES_OF_CHANGE = 10
 MAX_OUTPUT_CHARS = 8_000
-"""Of what a check has printed."""
+"""The length of a check's output that a message quotes."""
 NUDGE = "You have been silent for a while. Go on with the task, or say what keeps you from it."
 
 INTERRUPTED = (
@@ -34,7 +34,7 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 
 
 def first_message(task: Task, work: EditWork, instructions: str) -> str:
-    """The task, as the agent is given it."""
+    """Return the task, as the agent is given it."""
     parts = [instructions, task.goal, *map(str, task.answers), _scope(task, work), protection_notice(task)]
     parts.append(services_message(task))
     if task.directory:
@@ -80,14 +80,17 @@ def _scope(task: Task, work: EditWork) -> str:
 
 
 def interrupted_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
-    """What is to be done if a round goes on. `changes` are as for `moved_message`."""
-    return "\n\n".join((INTERRUPTED, *_news(conflicts, changes)))
+    """Ask the agent to continue an interrupted round. `changes` are as for `moved_message`."""
+    return "\n\n".join((INTERRUPTED, *_describe_changes(conflicts, changes)))
 
 
 def follow_up_message(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
     """Introduce a round that begins because of the user's messages."""
     return "\n\n".join(
-        ("The user has written to you. Your copy of the project is up to date.", *_news(conflicts, changes))
+        (
+            "The user has written to you. Your copy of the project is up to date.",
+            *_describe_changes(conflicts, changes),
+        )
     )
 
 
@@ -98,12 +101,12 @@ def user_messages(sent: Sequence[UserMessage]) -> str:
 
 
 def again_message(task: Task, conflicts: Mapping[str, str], changes: Mapping[str, str]) -> str:
-    """What is to be done in a further round. `changes` are as for `moved_message`."""
+    """Ask the agent to act on its feedback in a further round. `changes` are as for `moved_message`."""
     parts = ["Your work has not been accepted yet.", *task.feedback[-1:]]
     parts.append("Your copy of the project now holds what others have changed since, with your edits on top.")
     if task.terms.hold:
         parts.append("Reviewers will read your final message. If you disagree with one, explain why there.")
-    return "\n\n".join((*parts, *_news(conflicts, changes)))
+    return "\n\n".join((*parts, *_describe_changes(conflicts, changes)))
 
 
 def start_over_message(task: Task) -> str:
@@ -123,14 +126,14 @@ def rebased_message(conflicts: Mapping[str, str], changed: Sequence[str]) -> str
     return moved_message(changes) if changes else ""
 
 
-def _news(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> Sequence[str]:
-    """What others have done since the agent has stopped."""
+def _describe_changes(conflicts: Mapping[str, str], changes: Mapping[str, str]) -> Sequence[str]:
+    """Describe the changes of others since the agent stopped."""
     moved = [moved_message(changes)] if changes else []
     return [*moved, conflict_message(conflicts)] if conflicts else moved
 
 
 def conflict_message(conflicts: Mapping[str, str]) -> str:
-    """Files that both sides have changed, and that can't be merged."""
+    """Ask the agent to resolve the files that could not be merged."""
     locks = tuple(filter(is_lock_file, conflicts))
     advice = f" Don't merge {listed(locks)} by hand: {REGENERATE}." if locks else ""
     return (
@@ -142,7 +145,7 @@ def conflict_message(conflicts: Mapping[str, str]) -> str:
 
 
 def moved_message(changes: Mapping[str, str]) -> str:
-    """Files that others have changed since the agent has read them, with what that was for."""
+    """List the files that others have changed since the agent read them, with the purpose of each change."""
     lines = [f"- {path}: {what}" for path, what in list(changes.items())[:MAX_LISTED]]
     return (
         "Others have changed files that you have read. Your copy has been brought up to date; read them "
@@ -167,12 +170,12 @@ def red_head_message(command: str, output: str) -> str:
 
 
 def denied_message(denied: Sequence[str]) -> str:
-    """Files and commands that the agent was not allowed to use."""
+    """Name the files and commands that the agent was not allowed to use."""
     return f"The settings do not allow you to use {listed(denied)}. Do the task in another way."
 
 
 def outside_message(paths: Sequence[str], task: Task, work: EditWork) -> str:
-    """Edits outside of the task's files."""
+    """Ask the agent to take back its edits outside the task's files."""
     return f"The task does not allow to change {listed(paths)}. {_scope(task, work)} Take these edits back."
 
 
@@ -185,7 +188,7 @@ def protected_message(named: str) -> str:
 
 
 def flaws_message(flaws: Sequence[str]) -> str:
-    """Files that can't be taken as they are."""
+    """Ask the agent to correct files that can't be proposed."""
     return "These files can't be taken as they are. Correct them:\n" + "\n".join(
         f"- {one}" for one in flaws[:MAX_LISTED]
     )
@@ -209,7 +212,7 @@ def too_large_message(excess: str) -> str:
 
 
 def left_out_message(named: str) -> str:
-    """Files that the task needs and that can't be taken."""
+    """Name the files that no proposal can hold, and the agent's choices."""
     return (
         f"These files can't be taken: {named}. If the task can be done without these edits, undo them, and "
         "put back what you have moved there. If the task needs them, change nothing more and end: the user "
@@ -218,7 +221,7 @@ def left_out_message(named: str) -> str:
 
 
 def secret_message(named: str) -> str:
-    """Files that can't be taken, of which some hold a secret. No draft keeps those."""
+    """Name the files that no proposal can hold, if some contain a secret. No draft keeps those."""
     return (
         f"These files can't be taken: {named}. Take the secret out of each file that holds one, and keep "
         "your other edits in it. All edits of a file that still holds a secret when you end are lost."
@@ -235,7 +238,7 @@ def side_work_message(named: str) -> str:
 
 
 def no_change_message() -> str:
-    """No edits, and no word why."""
+    """Ask an agent that has changed nothing to do the task, or to give a reason."""
     return (
         "You have changed no file; those that git ignores don't count, unless you add them with `git add "
         "--force`. Do the task; if it needs no change, end with a line that says "
@@ -244,13 +247,13 @@ def no_change_message() -> str:
 
 
 def check_message(command: str, output: str) -> str:
-    """A check that fails, and did not fail without the agent's edits."""
+    """Report a check that fails only with the agent's edits."""
     output = last_lines(output, MAX_OUTPUT_CHARS)
     return f"With your changes this check fails, and without them it passes: {command}\n\n{output}"
 
 
 def hook_message(output: str, edited: Sequence[str]) -> str:
-    """The refusal of the project's hooks, which have edited these files themselves."""
+    """Return the refusal of the project's hooks, which have edited these files themselves."""
     note = f" It has already edited {listed(edited)}: read them again first." if edited else ""
     output = last_lines(output, MAX_OUTPUT_CHARS)
     return (
@@ -259,11 +262,11 @@ def hook_message(output: str, edited: Sequence[str]) -> str:
 
 
 def with_reasons(files: Mapping[str, str]) -> Sequence[str]:
-    """Files, each with what keeps it from being taken."""
+    """Format each file with the reason why it can't be proposed."""
     return tuple(f"{path} ({why})" for path, why in files.items())
 
 
 def listed(paths: Sequence[str]) -> str:
-    """Some paths, in a sentence."""
+    """Join paths for a sentence, and count those beyond the limit."""
     more = f" and {len(paths) - MAX_LISTED} more" if len(paths) > MAX_LISTED else ""
     return ", ".join(paths[:MAX_LISTED]) + more

@@ -21,9 +21,9 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The login of a subscription, with which a program needs no key."""
 
     directory: str
-    """Where the program keeps it, in its home."""
+    """The directory of the login, relative to the program's home."""
     files: tuple[str, ...]
-    """Those of the directory that hold it."""
+    """The files of that directory that hold the login."""
     variable: str
     """Names another directory, in the program's environment."""
     check: tuple[str, ...]
@@ -45,7 +45,7 @@ class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """The instructions and preferences of a program's user. Nothing here may hold credentials."""
 
     directory: str
-    """Where the program keeps them, in its home."""
+    """The directory of these files, relative to the program's home."""
     paths: tuple[str, ...]
     """Globs for files and folders of that directory."""
     home_paths: tuple[str, ...] = ()
@@ -65,7 +65,7 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     install: str = ""
     """The command that installs it."""
     api: Api = "openai"
-    """What it speaks to its model."""
+    """The API by which the program calls its model."""
     argv: tuple[str, ...]
     choose: tuple[str, ...] = ()
     """Arguments that name a model, if the role does. Empty: its program has no default."""
@@ -87,7 +87,7 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
     @property
     def listens(self) -> bool:
-        """Whether it can be told something while it runs."""
+        """Whether the program accepts messages while it runs."""
         return bool(self.stdin_line)
 
     @property
@@ -97,15 +97,15 @@ class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class PresetValues(msgspec.Struct, frozen=True, kw_only=True):
-    """What is filled into the texts of a preset."""
+    """The values of the placeholders in a preset."""
 
     url: str
-    """Where its model answers; empty: where its login leads."""
+    """The address of the model; empty if the program uses its login."""
     key: str
-    """What it has to show there: no real key."""
+    """The key that the proxy expects. It is not a real key."""
     model: str
     session: str = ""
-    """The session that goes on; empty: a new one."""
+    """The session to resume; empty starts a new one."""
     message: str = ""
 
 
@@ -116,11 +116,11 @@ class Start(msgspec.Struct, frozen=True, kw_only=True):
     environment: Mapping[str, str]
     files: Mapping[str, str]
     stdin: bytes
-    """What it is given first."""
+    """The first input of the program."""
 
 
 def start_of(preset: Preset, places: PresetValues) -> Start:
-    """The command of a new session, or of one that goes on."""
+    """Return the command that starts or resumes a session."""
     values = {name: getattr(places, name) for name in places.__struct_fields__}
     groups = {
         "{resume}": preset.resume if places.session else (),
@@ -143,7 +143,7 @@ def start_of(preset: Preset, places: PresetValues) -> Start:
 
 
 def encode_message(preset: Preset, message: str) -> bytes:
-    """A message as the program reads it on its stdin."""
+    """Return a message as the program reads it on its stdin."""
     if not preset.stdin_line:
         return message.encode()
     return preset.stdin_line.replace("{message}", json.dumps(message)).encode() + b"\n"
@@ -157,18 +157,15 @@ def _filled(text: str, values: Mapping[str, str]) -> str:
 
 @cache
 def presets() -> Mapping[str, Preset]:
-    """The presets that ship, by name."""
+    """Return the presets that ship, by name."""
     text = files(__package__).joinpath("presets.toml").read_text()
     return msgspec.convert(tomllib.loads(text), dict[str, Preset])
 
 
 def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:
-    """The preset of a role: one that ships, or a program of the user's own.
+    """Return a role's preset: a built-in one by `name`, or the user's own program in `argv`.
 
-    Args:
-        name: of a preset; empty: none.
-        argv: program and arguments; empty: as the preset has them.
-        field: of the role's options, to be named in an error.
+    If both are given, `argv` replaces the preset's command. Errors name the options `field`.
 
     Raises:
         BadInput: there is no such preset, or neither of both.

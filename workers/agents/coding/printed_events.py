@@ -35,19 +35,19 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     session: str = ""
     """The id of its session."""
     step: str = ""
-    """What it does now: a tool and its subject."""
+    """The current step: a tool and its subject."""
     summary: str = ""
-    """What it has said last."""
+    """The program's latest message."""
     piece: str = ""
-    """The same of a program that reports it in pieces: those in a row are one text."""
+    """A piece of the latest message, if the program streams it. Consecutive pieces are joined."""
     ended: str = ""
-    """Whether it has done what it was told."""
+    """Whether the program has finished its turn."""
     failure: str = ""
-    """Why it could not."""
+    """The reason why the turn has failed."""
     denied: str = ""
-    """What it was not allowed to do."""
+    """The files and commands that the program was not allowed to use."""
     cost: str = ""
-    """What its session has cost until now, in dollars."""
+    """The cost of the session so far, in dollars."""
     text: str = ""
     """A message of the agent, for the transcript. Default: `summary`."""
     output: str = ""
@@ -57,7 +57,7 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class Progress(msgspec.Struct, frozen=True, kw_only=True):
-    """What a program has reported until now."""
+    """The state of a program, from the events that it has printed so far."""
 
     session: str = ""
     step: str = ""
@@ -85,7 +85,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
-    """The progress after one more line of a program's output. Lines that are no events are its words."""
+    """Return the progress after one more line of output. A line that is no event counts as text."""
     text = line.decode("utf-8", "replace").strip()
     event = _event(text) if paths is not None else None
     if event is None or paths is None:
@@ -179,10 +179,10 @@ def _text(value: object) -> str:
 
 
 def _encodable(text: str) -> str:
-    """The text without half characters: JSON can hold them, and no store takes them."""
+    """Return the text without half characters: JSON can hold them, and no store takes them."""
     return text.encode("utf-8", "replace").decode()
 
 
 def _dollars(value: object) -> float:
-    """An amount; 0 if it is none."""
+    """Return an amount of dollars; 0 if the value is not one."""
     return float(value) if isinstance(value, int | float) and 0 < value < MAX_DOLLARS else 0.0

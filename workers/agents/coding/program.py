@@ -28,8 +28,8 @@ OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
     "processes": (r"[1-9]\d{0,4}", "Give a whole number above 0"),
     "stuck_seconds": (r"[1-9]\d{0,5}", "Give a whole number above 0"),
 }
-"""What the provider `agent` takes besides the options of its model: for each what its value must match as a
-whole, and the remedy if it does not."""
+"""The options of the provider `agent`, besides those of its model. Each has the pattern that its whole
+value must match, and the remedy if it does not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class AgentProgram:
 
     preset: Preset
     path: str
-    """Of the executable."""
+    """The path of the executable."""
     read_only: tuple[str, ...]
     """Directories and files of the host that it needs."""
     model: Role
@@ -48,17 +48,17 @@ class AgentProgram:
     has_internet: bool = False
     memory_bytes: int = FOR_CHECKOUTS.memory_bytes
     processes: int = FOR_CHECKOUTS.processes
-    """At once, threads counted."""
+    """The limit of concurrent processes, including threads."""
     stuck_seconds: float = 300.0
-    """Without an event, a request or any computing, after which the agent is asked whether it goes on."""
+    """The time without events, requests or CPU use after which the agent is asked to continue."""
     starts_over: bool = False
     """Each round begins on the newest snapshot, without the draft of the one before."""
     is_personal: bool = True
-    """On its user's own machine it gets that user's instructions and preferences."""
+    """On its user's own machine, the agent gets that user's instructions and preferences."""
 
 
 def program_of(role: Role) -> AgentProgram:
-    """The program of a role.
+    """Return the program of a role.
 
     Raises:
         BadInput: there is no such preset, or its program is not installed.
@@ -89,7 +89,7 @@ def program_of(role: Role) -> AgentProgram:
 
 
 def model_of(role: Role) -> Role:
-    """A coding agent's role as its model's provider does it. Other roles stay as they are.
+    """Return a coding agent's role as its model's provider does it. Other roles stay as they are.
 
     Raises:
         BadInput: there is no such preset.
@@ -102,7 +102,7 @@ def model_of(role: Role) -> Role:
 
 
 def _login_of(role: Role, preset: Preset) -> Path | None:
-    """The directory with the login that a role names; None if it names none.
+    """Return the directory with the login that a role names; None if it names none.
 
     Raises:
         BadInput: the program has no login, or there is none in the directory.
@@ -139,8 +139,10 @@ def _with_api(role: Role, preset: Preset) -> Role:
 
 
 def paths_of(program: Path) -> tuple[str, ...]:
-    """What a sandbox must show of a program, which may be installed below somebody's home: npm's and Python's
-    packages as a whole, else its directory."""
+    """Return the paths that a sandbox must mount for a program, which may be installed in a home directory.
+
+    These are whole packages for npm and Python, and otherwise the program's directory.
+    """
     found = dict.fromkeys((*_paths_of(program.absolute()), *_paths_of(program.resolve())))
     if interpreter := shutil.which(interpreter_of(program)):
         found |= dict.fromkeys(map(Path, paths_of(Path(interpreter))))

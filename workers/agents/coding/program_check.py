@@ -69,6 +69,6 @@ def _subcommand(preset: Preset) -> tuple[str, ...]:
 
 
 def _options(preset: Preset) -> set[str]:
-    """The long options that its command lines may have."""
+    """Return the long options that its command lines may have."""
     words = (*preset.argv, *preset.choose, *preset.resume)
     return {word.partition("=")[0] for word in words if word.startswith("--")}

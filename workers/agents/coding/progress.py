@@ -19,11 +19,11 @@ KEEP_BEGUN_SECONDS = 86_400
 
 
 class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """What the agent of a task does."""
+    """The current activity of a task's agent."""
 
     step: str = ""
     files: tuple[str, ...] = ()
-    """That it has edited until now."""
+    """The files that the agent has edited so far."""
     cost_usd: float = 0.0
     tokens: int = 0
     waiting: str = ""
@@ -36,7 +36,7 @@ class Begun(NamedTuple):
     snapshot: int
     """The last change that its agent found."""
     is_again: bool = False
-    """Its worker has ended before the round did."""
+    """Another worker started the round and did not finish it."""
 
 
 _ACTIVITIES = msgspec.msgpack.Decoder(Activity)
@@ -49,7 +49,7 @@ class RedisActivities:
         self._redis, self._prefix, self._redact = redis, prefix, redact
 
     async def write(self, task_id: str, activity: Activity) -> None:
-        """Write what the agent of a task does now. If Redis is unavailable nobody sees it, that is all."""
+        """Store the activity of a task's agent. If Redis is unavailable, the update is dropped."""
         activity = msgspec.structs.replace(activity, step=self._redact(activity.step))
         try:
             await self._redis.set(self._key(task_id), msgspec.msgpack.encode(activity), ex=KEEP_SECONDS)
@@ -69,13 +69,13 @@ class RedisActivities:
                     await asyncio.sleep(POLL_SECONDS)
 
     async def read(self, task_ids: Sequence[str]) -> Mapping[str, Activity]:
-        """What the agents of these tasks do, as far as they work."""
+        """Return the activities of those tasks whose agents are running."""
         raws = await self._redis.mget([self._key(task_id) for task_id in task_ids]) if task_ids else []
         found = zip(task_ids, raws, strict=True)
         return {task_id: _ACTIVITIES.decode(raw) for task_id, raw in found if isinstance(raw, bytes)}
 
     async def begin(self, task: Task, newest: int) -> Begun:
-        """Where a task's round begins: on the newest snapshot, unless it has begun before.
+        """Return the start of a task's round: the newest snapshot, unless the round was started before.
 
         After a crash an agent gets recorded replies as long as it finds the same files. If Redis is
         unavailable there are no such replies either.

@@ -82,7 +82,7 @@ class AgentRun:
     """Adds a text to the transcript."""
     refusals: Refusals = field(default_factory=Refusals)
     folders: Sequence[Path] = ()
-    """Where the fleet writes on this machine. A full disk there must not end the agent."""
+    """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
     _interrupts: int = 0
     _was_nudged: bool = False
     _reported_usd: float = 0.0
@@ -222,7 +222,7 @@ class AgentRun:
         turn = AgentTurn(
             preset=program.preset,
             session=session,
-            news=partial(self._news, news),
+            news=partial(self._pending_messages, news),
             is_waiting=lambda: self.calls.in_flight > 0,
             stuck_seconds=program.stuck_seconds,
             may_interrupt=self._interrupts < MAX_INTERRUPTS,
@@ -232,7 +232,7 @@ class AgentRun:
         )
         return turn, start.stdin
 
-    async def _news(self, news: Update | None, progress: Progress) -> str:
+    async def _pending_messages(self, news: Update | None, progress: Progress) -> str:
         """Report the agent's activity, and return a message for it if there is one.
 
         Raises:

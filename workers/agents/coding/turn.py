@@ -19,7 +19,7 @@ from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.sandbox.session import Session
 
 LOOK_SECONDS = 1.0
-"""Between two looks at a running agent, at least."""
+"""The shortest interval between two inspections of a running agent."""
 MAX_LOOK_SECONDS = 10.0
 """The same, at most."""
 PAUSE_FACTOR = 10
@@ -28,9 +28,9 @@ leave no CPU for work."""
 ENDED_SECONDS = 120.0
 """How long a program may be silent after it has reported its end: its subagents may still work."""
 IDLE_SHARE = 0.05
-"""Of a processor: a program that only waits uses some, too."""
+"""The share of a processor below which a program counts as idle. Waiting uses some, too."""
 MAX_INTERRUPTS = 3
-"""Of a program that can't be told anything while it runs: then it goes on as it is."""
+"""Interruptions allowed for a program that accepts no messages while it runs."""
 
 News = Callable[[Progress], Awaitable[str]]
 """Does what is due while the agent works. Gives a message for it, or nothing.
@@ -63,7 +63,7 @@ class AgentTurn:
     may_interrupt: bool = True
     progress: Progress = field(default_factory=Progress)
     pending: str = ""
-    """A message for which the program was interrupted: its session goes on with it."""
+    """A message for which the program was interrupted. Its session resumes with it."""
     was_nudged: bool = False
     """The agent was idle and has been asked to continue, which happens only once."""
     is_stuck: bool = False

@@ -1,4 +1,4 @@
-"""What a coding agent gets from the worker's user: personal instructions, and the login of a subscription.
+"""Gives a coding agent the personal instructions of the worker's user, and the login of a subscription.
 
 Files are copied into the agent's home, and read anew for each task. Nothing is written back.
 """
@@ -26,7 +26,7 @@ _LEFT_OUT = re.compile(
     r"|(.*[_-])?(credentials?|secrets?|tokens?|auth|keys?)\.(json|ya?ml|toml|txt)|credentials",
     re.IGNORECASE,
 )
-"""Names that usually stand for credentials or installed packages."""
+"""Names that usually hold credentials or installed packages."""
 _REFRESH_TOKEN = re.compile(r"refresh_?token", re.IGNORECASE)
 
 

@@ -1,1 +1,1 @@
-"""Agents behind which a model stands: prompts, and the format of answers."""
+"""Agents that call a model: their prompts, and the formats of their answers."""

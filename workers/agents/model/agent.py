@@ -22,8 +22,7 @@ from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, Plan, Vote
 from codeconvoy.workers.agents.model.edit_format import EditFlaw, Mismatch, blocks_of, propose
-from codeconvoy.workers.agents.model.prompt_limit import prompt_limit
-from codeconvoy.workers.agents.model.prompts import again, build, opening, whole
+from codeconvoy.workers.agents.model.prompts import again, build, opening, prompt_limit, whole
 from codeconvoy.workers.agents.model.region_format import read_regions
 from codeconvoy.workers.agents.model.reply_text import Found, answer_of, json_object
 from codeconvoy.workers.agents.validators import (
@@ -112,12 +111,12 @@ class _PlanReply(msgspec.Struct, forbid_unknown_fields=True):
     tasks: tuple[TaskSpec, ...]
 
 
-def uncounted(problem: EditFlaw) -> None:
-    """The counter of an agent whose flaws nobody counts."""
+def ignore_flaw(problem: EditFlaw) -> None:
+    """Ignore a flaw. This is the default counter."""
 
 
-def unmeasured(prompt: Prompt) -> None:
-    """The measure of an agent whose prompts nobody looks at."""
+def ignore_prompt(prompt: Prompt) -> None:
+    """Ignore a prompt. This is the default observer of prompts."""
 
 
 class ModelAgent(Agent):
@@ -129,18 +128,12 @@ class ModelAgent(Agent):
         provider: Provider,
         *,
         validators: Sequence[Validator] = (),
-        count: Callable[[EditFlaw], None] = uncounted,
-        measure: Callable[[Prompt], None] = unmeasured,
+        count: Callable[[EditFlaw], None] = ignore_flaw,
+        measure: Callable[[Prompt], None] = ignore_prompt,
     ) -> None:
-        """Nothing is asked yet.
+        """`provider` is closed with the agent, and `validators` apply in addition to the standard ones.
 
-        Args:
-            role: its prompt, model and options (`max_output_tokens`, `max_prompt_chars`,
-                `temperature`, `seed`, `keep_definitions`, all checked by the registry).
-            provider: makes the calls; closed with the agent.
-            validators: what an answer must pass besides the standard ones.
-            count: told of each flaw of each answer.
-            measure: shown each task's prompt.
+        `count` is called with each flaw of each answer, and `measure` with each task's prompt.
         """
         self._role, self._provider, self._count, self._measure = role, provider, count, measure
         self._validators = (*standard(role.options), *validators)
@@ -186,7 +179,7 @@ class ModelAgent(Agent):
             left = ends - asyncio.get_running_loop().time()
             reply = await self._provider.call(self._request(context, prompt, messages, left))
             usages.append(reply.usage)
-            answer, flaws = self._judged(context, reply)
+            answer, flaws = self._validate(context, reply)
             if answer is not None:
                 return answer
             for flaw in flaws:
@@ -204,7 +197,7 @@ class ModelAgent(Agent):
         raise self._unusable(flaws, len(usages), repeated=False)
 
     def _unusable(self, flaws: Sequence[Mismatch], tries: int, *, repeated: bool) -> Unusable:
-        """What the last answer comes to."""
+        """Return the error for the flaws of the last answer."""
         # Without the nearest lines of the file, which are for the model.
         reasons = "; ".join(replace(flaw, nearest="").text for flaw in flaws)[:MAX_QUOTE_CHARS]
         match flaws[0].problem:
@@ -241,8 +234,8 @@ class ModelAgent(Agent):
             origin=Origin(task.workspace, task.job_id, task.task_id, task.round, task.terms.budget),
         )
 
-    def _judged(self, context: Context, reply: Reply) -> tuple[Answer | None, tuple[Mismatch, ...]]:
-        """The answer that a reply holds, or what is wrong with it."""
+    def _validate(self, context: Context, reply: Reply) -> tuple[Answer | None, tuple[Mismatch, ...]]:
+        """Return the answer that a reply holds, or what is wrong with it."""
         match reply.stop:
             case Stop.REFUSED:
                 return None, (Mismatch(EditFlaw.REFUSED, "", reply.text.strip() or "no reason"),)
@@ -270,13 +263,13 @@ class ModelAgent(Agent):
 
 
 def _traits(text: str, flaws: tuple[Mismatch, ...]) -> set[Hashable]:
-    """What makes two wrong answers the same: their text, or their flaws and their edits."""
+    """Return the keys under which two wrong answers are equal: their text, or their flaws and edits."""
     edits = tuple((block.path, block.content) for block in blocks_of(text))
     return {text.strip(), (flaws, edits)} if edits else {text.strip()}
 
 
 def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Mismatch, ...]]:
-    """The answer that a text holds, by the kind of the task's work; or the flaws of the text.
+    """Return the answer that a text holds, by the kind of the task's work; or the flaws of the text.
 
     Raises:
         AgentError: it says that the sides of a conflict can't be reconciled.
@@ -316,20 +309,20 @@ def _bare_object(lines: Sequence[str], i: int) -> Found[str] | None:
 
 
 def _without_dots(task: TaskSpec) -> TaskSpec:
-    """A planned task whose paths don't begin with `./`."""
+    """Return a planned task whose paths don't begin with `./`."""
     also, reads = (tuple(path.removeprefix("./") for path in paths) for paths in (task.also, task.reads))
     return msgspec.structs.replace(task, path=task.path.removeprefix("./"), also=also, reads=reads)
 
 
 def _steps(context: Context, prompt: Prompt) -> Sequence[Question]:
-    """How often, and how, a model is asked at most."""
+    """Return the questions that a model is asked, until an answer is usable."""
     if context.merge is not None:
         return MERGE_STEPS
     return EDIT_STEPS if prompt.json_schema is None else JSON_STEPS
 
 
 def _json(text: str, shape: type[T]) -> tuple[T | None, tuple[Mismatch, ...]]:
-    """The one JSON object of this shape that a text answers with."""
+    """Return the one JSON object of this shape that a text answers with."""
     try:
         return msgspec.json.decode(text, type=shape), ()
     except msgspec.MsgspecError as error:

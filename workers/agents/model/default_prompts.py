@@ -1,4 +1,4 @@
-"""What a model is told about its role, unless the role has a prompt of its own."""
+"""The default instructions of a model, for roles without a prompt of their own."""
 
 from collections.abc import Mapping
 

@@ -28,7 +28,7 @@ MAX_NESTED = 40
 
 @dataclass(frozen=True, slots=True)
 class Delimited:
-    """A block as it stands in a reply."""
+    """A block as it appears in a reply."""
 
     kind: str
     """SEARCH, WHOLE, DELETE, or REGION and its number."""
@@ -38,7 +38,7 @@ class Delimited:
     """The line that it lacks; empty: it is whole."""
 
     def divisions(self) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
-        """Each (before, after) that the body can be read as: its own text may hold dividers."""
+        """Return each possible (before, after) pair of the body, whose text may contain dividers."""
         marks = _marks(self.body)
         exact = [mark.line for mark in marks if self.id and not mark.kind and mark.id == self.id]
         for i in exact[:1] or _dividers(marks):
@@ -46,12 +46,12 @@ class Delimited:
 
 
 def opens(line: str) -> bool:
-    """Whether a block begins on the line."""
+    """Return whether a block begins on the line."""
     return _OPEN.match(line) is not None
 
 
 def closes(line: str) -> bool:
-    """Whether a block ends on the line."""
+    """Return whether a block ends on the line."""
     return _CLOSE.match(line) is not None
 
 
@@ -60,13 +60,13 @@ class BlockReader:
 
     def __init__(self) -> None:
         self._marks: dict[str, list[_Mark]] = defaultdict(list)
-        """Those that tell where a block ends, by its kind."""
+        """The marks that may end a block, by the block's kind."""
         self._ends: dict[tuple[str, str], list[int]] = defaultdict(list)
         """The lines that end a block, by its kind and id."""
         self._is_indexed = False
 
     def read(self, lines: Sequence[str], start: int) -> Delimited | None:
-        """The block that begins on a line, if one does. Call it with the same lines each time."""
+        """Return the block that begins on a line, if one does. Call it with the same lines each time."""
         opened = _OPEN.match(lines[start])
         if opened is None:
             return None
@@ -100,12 +100,12 @@ class _Mark(NamedTuple):
     line: int
     begins: bool
     kind: str
-    """Of its block; empty: it is a divider."""
+    """The kind of the mark's block; empty for a divider."""
     id: str
 
 
 def _marks(lines: Sequence[str]) -> list[_Mark]:
-    """The delimiters among the lines."""
+    """Return the delimiters among the lines."""
     found: list[_Mark] = []
     for i, line in enumerate(lines):
         if line.startswith("=======") and (divides := _DIVIDER.match(line)):
@@ -119,7 +119,7 @@ def _marks(lines: Sequence[str]) -> list[_Mark]:
 
 
 def _end_of(marks: Iterable[_Mark]) -> int | None:
-    """The line that ends a block, by the delimiters of its kind behind its beginning: they must pair up."""
+    """Return the line that ends a block. The delimiters of its kind inside the block must pair up."""
     depth = 0
     for mark in marks:
         if not mark.begins and not depth:
@@ -143,7 +143,7 @@ def _end_of_search(marks: Iterable[_Mark]) -> int | None:
 
 
 def _dividers(marks: Iterable[_Mark]) -> list[int]:
-    """The lines that can divide a SEARCH block without an id, by the delimiters inside of it."""
+    """Return the lines that can divide a SEARCH block without an id, by the delimiters inside of it."""
     nested = _Nested()
     return nested.dividers() if all(nested.add(mark) for mark in marks) else []
 
@@ -172,8 +172,11 @@ class _Nested:
         return len(self.delimiters) <= MAX_NESTED
 
     def dividers(self) -> list[int]:
-        """The lines that can divide the block if it ends here. The delimiters in both parts pair up, or are
-        the same: then they are content. Else one of the block's own is missing."""
+        """Return the lines that can divide the block if it ends here.
+
+        Delimiters in both parts are content if they pair up or are equal. Otherwise the block lacks one of
+        its own.
+        """
         half = len(self.delimiters) // 2
         are_same = self.delimiters[:half] == self.delimiters[half:]
         return [
@@ -184,7 +187,7 @@ class _Nested:
 
 
 def keeps_conflicts_whole(lines: Sequence[str]) -> bool:
-    """Whether each conflict marker that begins one has its end among the lines."""
+    """Return whether each conflict marker that begins one has its end among the lines."""
     depth = 0
     for line in lines:
         depth += line.startswith("<<<<<<<") - line.startswith(">>>>>>>")
@@ -194,20 +197,22 @@ def keeps_conflicts_whole(lines: Sequence[str]) -> bool:
 
 
 def id_for(*texts: str) -> str:
-    """The id for delimiters of blocks whose content may come from these texts: the same for the same texts;
-    empty if none of them holds a line like a delimiter."""
+    """Return a deterministic id for the delimiters of blocks whose content may come from these texts.
+
+    It is empty if none of the texts has a line that looks like a delimiter.
+    """
     return new_id(*texts) if any(_LIKE_ONE.search(text) for text in texts) else ""
 
 
 def new_id(*texts: str) -> str:
-    """An id that none of the texts holds."""
+    """Return an id that none of the texts holds."""
     digest = sha256("\0".join(texts).encode("utf-8", "replace")).hexdigest()
     ids = (digest[i : i + 4] for i in range(len(digest) - 3))
     return next((each for each in ids if not any(each in text for text in texts)), digest[:16])
 
 
 def with_id(how: str, mark: str) -> str:
-    """A description of a format, with the id behind each delimiter in it."""
+    """Return a description of a format, with the id behind each delimiter in it."""
     if not mark:
         return how
     return re.sub(r"^([<=>]{7}.*)$", rf"\1 {mark}", how, flags=re.MULTILINE) + f"\n\n{id_note(mark)}"

@@ -34,7 +34,7 @@ from codeconvoy.workers.source_code.text import EMPTY, UNENDED, Replacement, Tex
 MAX_REPLY_CHARS = 2 * 1024 * 1024
 MAX_NEAREST_LINES = 40
 MAX_NEAREST_CHARS = 300
-"""Of each line, both when lines are compared and when they are shown."""
+"""The length at which a line is cut, both to compare it and to show it."""
 MAX_FLAWS = 8
 """Flaws that one re-ask names; the others come up again if they stay."""
 MAX_SUMMARY_CHARS = 200
@@ -73,7 +73,7 @@ class EditFlaw(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Mismatch:
-    """One flaw of an answer: what the re-ask says of it."""
+    """One flaw of an answer, as it is explained to the model."""
 
     problem: EditFlaw
     block: str
@@ -91,7 +91,7 @@ class Mismatch:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """What a reply comes to: either flaws, or the files that change (none: nothing needs to)."""
+    """A reply after it was applied: its flaws, or else the changed files, if there are any."""
 
     files: tuple[FileEdit, ...] = ()
     summary: str = ""
@@ -141,16 +141,13 @@ class _Flawed(ConvoyError):
 
 
 def propose(reply: str, base: Mapping[str, bytes | None]) -> Proposal:
-    """Read a reply and apply it to the base.
+    """Apply a model's reply to `base`: the files that the task may write, as the model was shown them.
 
-    Args:
-        reply: what the model wrote.
-        base: the files that the task may write, at the versions that the model was shown; None is
-            an absent file. Any other path in the reply is a flaw.
+    None stands for an absent file. Any other path in the reply is a flaw.
     """
     try:
         answer = _read(reply)
-        blocks = _meant(answer, base)
+        blocks = _edit_blocks(answer, base)
         for block in blocks:
             _check(block, base)
     except _Flawed as flawed:
@@ -170,7 +167,7 @@ def propose(reply: str, base: Mapping[str, bytes | None]) -> Proposal:
 
 
 def blocks_of(reply: str) -> tuple[Block, ...]:
-    """The blocks of a reply; none where it can't be read."""
+    """Return the blocks of a reply; none where it can't be read."""
     try:
         return _blocks(_read(reply), ())
     except _Flawed:
@@ -178,7 +175,7 @@ def blocks_of(reply: str) -> tuple[Block, ...]:
 
 
 def _read(reply: str) -> ReplyAnswer[_Item]:
-    """What counts of a reply."""
+    """Return the part of a reply that counts as its answer."""
     if len(reply) > MAX_REPLY_CHARS:
         raise _Flawed(EditFlaw.MALFORMED, "", f"The reply is over {MAX_REPLY_CHARS} characters long.")
     answer = answer_of(reply, partial(_item, BlockReader()))
@@ -188,7 +185,7 @@ def _read(reply: str) -> ReplyAnswer[_Item]:
 
 
 def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> Found[_Item] | None:
-    """The block, or other thing that counts, which begins on a line."""
+    """Return the block, or other thing that counts, which begins on a line."""
     line = lines[i]
     if (block := blocks.read(lines, i)) and not block.kind.startswith("REGION"):
         return Found(block, 1 if block.closer else len(block.body) + 2)
@@ -200,7 +197,7 @@ def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> Found[_Item] | N
 
 
 def _blocks(answer: ReplyAnswer[_Item], known: Container[str]) -> tuple[Block, ...]:
-    """The blocks of an answer. One without a path is for the file of the block before it."""
+    """Return the blocks of an answer. One without a path is for the file of the block before it."""
     blocks: list[Block] = []
     for part in answer.parts:
         if isinstance(part.item, Delimited):
@@ -209,11 +206,11 @@ def _blocks(answer: ReplyAnswer[_Item], known: Container[str]) -> tuple[Block, .
     return tuple(blocks)
 
 
-def _meant(answer: ReplyAnswer[_Item], base: Mapping[str, bytes | None]) -> tuple[Block, ...]:
-    """The blocks of an answer that are edits; none where it says `NO CHANGES`."""
+def _edit_blocks(answer: ReplyAnswer[_Item], base: Mapping[str, bytes | None]) -> tuple[Block, ...]:
+    """Return the blocks of an answer that are edits; none if it contains `NO CHANGES`."""
     for item in answer.items:
         if isinstance(item, _Stray):
-            reason = f"The line {item.line!r} closes no block.{_way_out(answer)}"
+            reason = f"The line {item.line!r} closes no block.{_delimiter_advice(answer)}"
             raise _Flawed(EditFlaw.MALFORMED, "", reason)
     blocks = _blocks(answer, base)
     real = tuple(block for block in blocks if block.path in base or not _PLACEHOLDER.fullmatch(block.path))
@@ -237,8 +234,10 @@ def _meant(answer: ReplyAnswer[_Item], base: Mapping[str, bytes | None]) -> tupl
 
 
 def _path(label: str, known: Container[str]) -> str:
-    """The path on the line before a block, without what models put around it: more of it, if that gives a
-    known path."""
+    """Return the path on the line before a block, without the markup that models put around it.
+
+    More markup is removed if that results in a known path.
+    """
     path = label.strip().strip("`*").removesuffix(":").strip("`*").removeprefix("./").strip()
     bare = _BEFORE_PATH.sub("", label, count=1).rstrip(" \t*`\"':,").removeprefix("./")
     return bare if path not in known and bare in known else path
@@ -248,21 +247,21 @@ def _check(block: Block, base: Mapping[str, bytes | None]) -> None:
     """Refuse a block that can't be read, or may have swallowed another one."""
     content = block.content
     if content.closer:
-        reason = f"it is not closed by {content.closer}.{_way_out(content)}"
+        reason = f"it is not closed by {content.closer}.{_delimiter_advice(content)}"
         raise _Flawed(EditFlaw.MALFORMED, block.name, reason)
     if not block.path:
         raise _Flawed(EditFlaw.MALFORMED, block.name, "the line before it does not say the file's path.")
     if block.kind == "SEARCH" and not any(True for _ in content.divisions()):
-        raise _Flawed(EditFlaw.MALFORMED, block.name, f"it has no ======= line.{_way_out(content)}")
+        raise _Flawed(EditFlaw.MALFORMED, block.name, f"it has no ======= line.{_delimiter_advice(content)}")
     if not content.id and any(
         delimiters.opens(line) and _path(before, base) in base for before, line in pairwise(content.body)
     ):
-        reason = f"another block for a file of this task begins inside of it.{_way_out(content)}"
+        reason = f"another block for a file of this task begins inside of it.{_delimiter_advice(content)}"
         raise _Flawed(EditFlaw.MALFORMED, block.name, reason)
 
 
-def _way_out(said: object) -> str:
-    """How a block is written whose content holds delimiters."""
+def _delimiter_advice(said: object) -> str:
+    """Explain how to write a block whose content contains delimiters."""
     mark = new_id(repr(said))
     return (
         f" Where the content itself holds such lines, put the id {mark} behind each of the block's own: "
@@ -271,7 +270,7 @@ def _way_out(said: object) -> str:
 
 
 def _edited(path: str, blocks: Sequence[Block], base: Mapping[str, bytes | None]) -> FileEdit:
-    """What the blocks of one path make of it."""
+    """Apply the blocks of one path to its file."""
     first = blocks[0]
     if path not in base:
         files = ", ".join(sorted(base)[:20])
@@ -300,13 +299,13 @@ def _edited(path: str, blocks: Sequence[Block], base: Mapping[str, bytes | None]
 
 
 def _new_file(base: Mapping[str, bytes | None]) -> Text:
-    """An empty text with the line end that all other files of the task have."""
+    """Return an empty text with the line end that all other files of the task have."""
     ends = {decode(content).usual_end for content in base.values() if content and b"\n" in content}
     return replace(EMPTY, new_end=ends.pop()) if len(ends) == 1 else EMPTY
 
 
 def _bare(block: Block, lines: Sequence[str], text: Text) -> tuple[str, ...]:
-    """The lines without a code fence around all of them, where it is the model's and not the file's."""
+    """Return the lines without a code fence around them, if the model added it."""
     first = _FENCE.match(lines[0]) if len(lines) > 1 else None
     path = block.path.lower()
     if first is None or lines[-1].strip() != first[1] or block.content.id or path.endswith(_TEXT):
@@ -319,8 +318,7 @@ def _bare(block: Block, lines: Sequence[str], text: Text) -> tuple[str, ...]:
 
 
 def _regions(text: Text, blocks: Sequence[Block]) -> tuple[list[Replacement], bool | None]:
-    """What the blocks replace, in the order of the file, none over another; and whether they say that the
-    last line shall have an end."""
+    """Return the disjoint regions that the blocks replace, and whether the last line gets a newline."""
     read = [(*_region(text, block), block) for block in blocks]
     found = sorted(read, key=lambda each: (each[0].start, each[0].stop))
     for (one, *_), (other, _, block) in pairwise(found):
@@ -330,7 +328,7 @@ def _regions(text: Text, blocks: Sequence[Block]) -> tuple[list[Replacement], bo
 
 
 def _region(text: Text, block: Block) -> tuple[Replacement, bool | None]:
-    """Where the one reading of a block whose search is found exactly once applies."""
+    """Return the region of the only reading of a block whose search matches exactly once."""
     readings = [
         (_bare(block, search, text), _bare(block, replacement, text))
         for search, replacement in block.content.divisions()
@@ -349,8 +347,7 @@ def _region(text: Text, block: Block) -> tuple[Replacement, bool | None]:
 
 
 def _is_cut_short(text: Text, start: int, search: Sequence[str], searches: Sequence[Sequence[str]]) -> bool:
-    """Whether a longer search may be meant than the one that is found: it has a mistake after a divider,
-    which is the file's own."""
+    """Return whether a longer search may be meant, which has a mistake after a divider of the file."""
     end = start + len(search)
     rests = [longer[len(search) :] for longer in searches if len(longer) > len(search)]
     if not rests:
@@ -363,9 +360,10 @@ def _is_cut_short(text: Text, start: int, search: Sequence[str], searches: Seque
 
 
 def _unreadable(text: Text, block: Block, search: Sequence[str], *, is_found: bool) -> _Flawed:
-    """Why a block does not apply."""
+    """Explain why a block does not apply."""
     if is_found:
-        reason = f"it can be read in more than one way, for it holds ======= lines.{_way_out(block.content)}"
+        advice = _delimiter_advice(block.content)
+        reason = f"it can be read in more than one way, for it holds ======= lines.{advice}"
         return _Flawed(EditFlaw.SEVERAL_MATCHES, block.name, reason)
     if places := _places(text.lines, search):
         at = ", ".join(str(place + 1) for place in places[:10])
@@ -378,7 +376,7 @@ def _unreadable(text: Text, block: Block, search: Sequence[str], *, is_found: bo
 
 
 def _only_place(block: Block, text: Text, search: Sequence[str]) -> int | None:
-    """Where the text holds the search, if it does so exactly once."""
+    """Return the position of the search, if it matches exactly once."""
     if _is_unended(block, search, text):  # at the end only
         start = len(text.lines) - len(search) + 1
         return start if not text.closed and start >= 0 and text.lines[start:] == tuple(search[:-1]) else None
@@ -387,13 +385,13 @@ def _only_place(block: Block, text: Text, search: Sequence[str]) -> int | None:
 
 
 def _is_unended(block: Block, lines: Sequence[str], text: Text) -> bool:
-    """Whether the last of the lines says, as in a diff, that the one before it has no end."""
+    """Return whether the last line is a diff's note that the line before it has no newline."""
     is_diff = block.path.endswith((".diff", ".patch")) or UNENDED in text.lines or block.content.id
     return lines[-1:] == (UNENDED,) and not is_diff
 
 
 def _places(lines: Sequence[str], search: Sequence[str]) -> list[int]:
-    """Where the lines hold the search. An empty search is found in an empty file only."""
+    """Return the positions at which the search matches. An empty search matches only an empty file."""
     if not search:
         return [] if lines else [0]
     size, wanted = len(search), tuple(search)
@@ -402,7 +400,7 @@ def _places(lines: Sequence[str], search: Sequence[str]) -> list[int]:
 
 
 def nearest_lines(lines: Sequence[str], search: Sequence[str]) -> str:
-    """The lines that come nearest to the search, numbered from 1; nothing where none is like it."""
+    """Return the lines that come nearest to the search, numbered from 1; nothing where none is like it."""
     lines = [line[:MAX_NEAREST_CHARS] for line in lines]
     search = [line[:MAX_NEAREST_CHARS] for line in search[:MAX_NEAREST_LINES]]
     matcher = SequenceMatcher(None, lines, search, autojunk=False)

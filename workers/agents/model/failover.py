@@ -38,20 +38,15 @@ class Choice:
 Failed = tuple[Choice, AgentError | ModelUnavailable]
 
 
-def unsaid(switch: Switch) -> None:
-    """The listener of an agent whose switches nobody counts."""
+def ignore_switch(switch: Switch) -> None:
+    """Ignore a switch of providers. This is the default listener."""
 
 
 class FailoverAgent(Agent):
     """Does a role's work by whichever of its providers can."""
 
-    def __init__(self, choices: Sequence[Choice], switched: Callable[[Switch], None] = unsaid) -> None:
-        """Nothing is asked yet.
-
-        Args:
-            choices: in the order in which they are asked; closed with this agent.
-            switched: told each time that the next one is asked.
-        """
+    def __init__(self, choices: Sequence[Choice], switched: Callable[[Switch], None] = ignore_switch) -> None:
+        """`choices` are asked in order, and closed with this agent. `switched` is called at each failover."""
         self._choices, self._switched = tuple(choices), switched
 
     @override
@@ -95,7 +90,7 @@ class FailoverAgent(Agent):
 
 
 def switch(choice: Choice, error: AgentError | ModelUnavailable, following: Choice) -> Switch:
-    """What is told of a change to the next provider."""
+    """Describe a failover to the next provider."""
     match error:
         case ModelUnavailable():
             why = "unavailable"
@@ -109,7 +104,7 @@ def switch(choice: Choice, error: AgentError | ModelUnavailable, following: Choi
 
 
 def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
-    """What it comes to that none of the providers could do the task.
+    """Return the error to raise if no provider could do the task.
 
     A task waits for a provider that can't be asked now only if none of the others answered: what an
     answer has cost is not paid again for every look whether a breaker has closed.
@@ -128,7 +123,7 @@ def verdict(failed: Sequence[Failed]) -> AgentError | ModelUnavailable:
 
 
 def summed(choice: Choice, usage: Usage | None, failed: Sequence[Failed]) -> Usage | None:
-    """What an answer cost with all that came to nothing before, under the provider that gave it."""
+    """Return the usage of an answer and of the failed calls before it, under the provider that answered."""
     before = spent(failed)
     if before is None:
         return usage
@@ -138,10 +133,10 @@ def summed(choice: Choice, usage: Usage | None, failed: Sequence[Failed]) -> Usa
 
 
 def spent(failed: Sequence[Failed]) -> Usage | None:
-    """What the providers that failed have cost."""
+    """Return the usage of the providers that have failed."""
     return total([error.usage for _, error in failed if error.usage is not None])
 
 
 def _within(context: Context, seconds: float) -> Context:
-    """The task with a part of its time."""
+    """Return the task with a part of its time."""
     return replace(context, task=msgspec.structs.replace(context.task, deadline_seconds=max(1, int(seconds))))

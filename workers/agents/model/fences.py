@@ -19,7 +19,7 @@ MAX_DIFF_LINES = 4_000
 
 
 def feedback_parts(title: str, items: Sequence[str]) -> list[str]:
-    """Reasons, up to `MAX_FEEDBACK_ITEMS` and each up to `MAX_FEEDBACK_CHARS`; nothing if there are none."""
+    """Format reasons, cut to the limits of their number and length; nothing if there are none."""
     kept = [_clipped(item) for item in items[:MAX_FEEDBACK_ITEMS]]
     if len(items) > len(kept):
         kept.append(f"({len(items) - len(kept)} more are left out)")
@@ -31,7 +31,7 @@ def _clipped(item: str) -> str:
 
 
 def file_part(title: str, file: SeenFile) -> str:
-    """A file as a whole."""
+    """Format a whole file."""
     if file.content is None:
         return f"{title}: {file.path} (there is no such file)"
     text = decode(file.content)
@@ -39,7 +39,7 @@ def file_part(title: str, file: SeenFile) -> str:
 
 
 def _written(text: Text) -> str:
-    """What must be known of how a file is written to write text for it."""
+    """Describe a file's encoding and last line, if a model needs that to edit the file."""
     charset = text.charset
     notes = [] if charset.codec.startswith("utf-") else [f"in {charset.name}: it takes no other characters"]
     if charset.mark:
@@ -52,7 +52,7 @@ def _written(text: Text) -> str:
 
 
 def diff_part(title: str, base: SeenFile | None, file: SeenFile, limit: int = MAX_DIFF_LINES) -> str:
-    """A unified diff, cut at so many lines, which it says."""
+    """Format a unified diff. If it is cut at `limit` lines, a note is added."""
     old = base.content if base else None
     before, after = _as_in_diff(old), _as_in_diff(file.content)
     names = (
@@ -74,7 +74,7 @@ def _as_in_diff(content: bytes | None) -> list[str]:
 
 
 def delimiter_id(context: Context) -> str:
-    """The id that an answer's delimiters need, since the task's texts hold lines like them; empty: none."""
+    """Return the id that delimiters need if the task's texts have lines like them; else empty."""
     theirs = context.merge.theirs if context.merge is not None else None
     files = (context.file, *context.others, theirs, context.base)
     texts = (charset_of(one.content).decode(one.content) for one in files if one is not None and one.content)
@@ -82,5 +82,5 @@ def delimiter_id(context: Context) -> str:
 
 
 def intents(items: Sequence[Intent]) -> str:
-    """What changes were made for: goes on in a title."""
+    """Format the intents of changes as the end of a title."""
     return "; ".join(f"by {one.role or 'somebody'} ({one.summary or 'no summary'})" for one in items)

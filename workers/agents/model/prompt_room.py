@@ -28,7 +28,7 @@ class Fitting:
 
 
 def others_part(context: Context, room: int) -> Fitting:
-    """The files that are there to be read only, as far as there is room."""
+    """Return the files that are there to be read only, as far as there is room."""
     shown = {context.task.path, *writable(context)}
     parts = {
         version.path: (version, "\n\n" + file_part("Another file, to know of and not to be changed", version))
@@ -57,13 +57,13 @@ def _left_out(versions: Sequence[SeenFile]) -> str:
 
 
 def map_part(whole: RepoMap, in_full: Collection[str], room: int) -> Fitting:
-    """The map of the repository, as far as there is room for it."""
+    """Return the map of the repository, as far as there is room for it."""
     longest = MapExcerpt(text="", defined=0, listed=whole.files, files=whole.files)
-    shown = show(whole, max(0, min(room, tokens.room(whole.tokens)) - len(_drawn(longest))), in_full)
-    return Fitting(_drawn(shown) if shown.text else "", shown.left_out)
+    shown = show(whole, max(0, min(room, tokens.room(whole.tokens)) - len(_format_map(longest))), in_full)
+    return Fitting(_format_map(shown) if shown.text else "", shown.left_out)
 
 
-def _drawn(shown: MapExcerpt) -> str:
+def _format_map(shown: MapExcerpt) -> str:
     seen = shown.defined + shown.listed
     return "\n\n" + "\n".join(
         (
@@ -76,7 +76,7 @@ def _drawn(shown: MapExcerpt) -> str:
 
 
 def too_long(context: Context, size: int, limit: int) -> AgentError:
-    """What a task needs does not fit: which files are how large, and what can be done."""
+    """Return the error for a prompt that is too long, with the sizes of its files and a remedy."""
     files = {context.file.path: context.file}
     files |= {version.path: version for version in context.others if version.path in writable(context)}
     sizes = ", ".join(f"{path} has {len(v.content or b''):,} bytes" for path, v in files.items() if path)

@@ -29,7 +29,8 @@ from codeconvoy.workers.agents.prompt_parts import (
 )
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.llm.prompt import Prompt
-from codeconvoy.workers.llm.provider import Message
+from codeconvoy.workers.llm.provider import DEFAULT_MAX_OUTPUT_TOKENS, Message
+from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.repo_map.repo_map import budget
 from codeconvoy.workers.resolution.regions import PartialMerge, Region
 from codeconvoy.workers.resolution.regions import lines as byte_lines
@@ -40,7 +41,7 @@ from codeconvoy.workers.weakening.source_tests import belongs_to_tests
 MAX_PROMPT_CHARS = 400_000
 """Default for everything that a prompt holds, about 100,000 tokens."""
 MAX_SIDE_LINES = 400
-"""Of a diff that is shown only so that the regions can be understood."""
+"""The length of a diff that is shown only as background for the regions."""
 MAX_AROUND = 10
 """Lines before and after a region."""
 MAX_GOAL_CHARS = 2_000
@@ -113,15 +114,26 @@ _PLAN = (
 )
 
 
-def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt:
-    """The prompt for a task.
+def prompt_limit(role: Role) -> int:
+    """Return the characters allowed in a role's prompts: its option, or else the limit of its model.
 
-    Args:
-        context: what the agent may see.
-        role: whose prompt and lens are used.
-        limit: characters that system text and message may have together. Files that are only to be
-            read are left out, and named as left out, where they do not fit; the map gets what room
-            is left after them, up to its own limit.
+    If the model's context window is known, room is left in it for two answers: the one that is asked for,
+    and an earlier, unusable one that is shown to the model again.
+    """
+    if "max_prompt_chars" in role.options:
+        return int(role.options["max_prompt_chars"])
+    window = context_window(role.provider, role.model)
+    if window is None:
+        return MAX_PROMPT_CHARS
+    answers = 2 * int(role.options.get("max_output_tokens", DEFAULT_MAX_OUTPUT_TOKENS))
+    return min(MAX_PROMPT_CHARS, tokens.room(max(window - answers, window // 2)))
+
+
+def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt:
+    """Return the prompt for a task, with at most `limit` characters in its system text and message.
+
+    Read-only files that don't fit are left out and named. The map gets the remaining room, up to its own
+    limit.
 
     Raises:
         AgentError: the task's own parts do not fit, or it is no work for an agent.
@@ -132,7 +144,7 @@ def build(context: Context, role: Role, limit: int = MAX_PROMPT_CHARS) -> Prompt
 
 
 def _continuing_prompt(context: Context, turn: Earlier, role: Role, limit: int) -> Prompt | None:
-    """The prompt that goes on from an earlier answer; None where all of it together does not fit."""
+    """Return the prompt that continues from an earlier answer; None if the conversation does not fit."""
     parts = [_ROUND.format(context.task.round)] if context.task.round > 1 else []
     if context.former is not None:
         parts += again_parts(context, context.former, context.task.feedback)
@@ -148,7 +160,7 @@ def _continuing_prompt(context: Context, turn: Earlier, role: Role, limit: int) 
 
 
 def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
-    """The prompt that begins a conversation."""
+    """Return the prompt that begins a conversation."""
     mark = delimiter_id(context)
     match context.task.work:
         case EditWork() as work:
@@ -183,7 +195,7 @@ def _first_prompt(context: Context, role: Role, limit: int) -> Prompt:
 
 
 def again(flaws: Sequence[Mismatch]) -> str:
-    """The one re-ask: what was wrong with the reply."""
+    """Ask the model to correct the flaws of its reply."""
     return (
         f"Nothing of your answer was applied:\n\n{_listed(flaws)}\n\n"
         "Give the whole answer again, corrected, in the same format."
@@ -191,7 +203,7 @@ def again(flaws: Sequence[Mismatch]) -> str:
 
 
 def whole(flaws: Sequence[Mismatch], paths: Iterable[str]) -> str:
-    """The last try: complete files."""
+    """Ask the model for complete files, as the last try."""
     return (
         f"Earlier answers with SEARCH blocks could not be applied:\n\n{_listed(flaws)}\n\n"
         "So do not use SEARCH blocks. Write each file that changes as one WHOLE block with all of its "
@@ -250,7 +262,7 @@ def _test(context: Context, work: TestWork) -> list[str]:
 
 
 def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
-    """The regions, each with the lines around it, and what the sides are about."""
+    """Return the regions, each with the lines around it, and what the sides are about."""
     partial, charset = merge.partial, merged_charset(merge.partial)
     sides = (context.file, merge.theirs)
     return [
@@ -258,7 +270,7 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
         f"a region is left, {len(partial.regions)} in all. Say what becomes of each region, so that it does "
         "what both sides meant. All around the regions is merged already and stays as it is.",
         *(
-            fenced(f"What side {i} is about, edit by edit", "\n".join(map(_told, intents)))
+            fenced(f"What side {i} is about, edit by edit", "\n".join(map(_format_intent, intents)))
             for i, intents in enumerate(merge.intents, 1)
         ),
         *(
@@ -272,7 +284,7 @@ def _merge(context: Context, work: MergeWork, merge: Merge) -> list[str]:
     ]
 
 
-def _told(intent: Intent) -> str:
+def _format_intent(intent: Intent) -> str:
     goal = f" (goal: {intent.goal[:MAX_GOAL_CHARS]})" if intent.goal else ""
     return f"- {intent.role}: {intent.summary or 'no summary'}{goal}"
 
@@ -300,5 +312,5 @@ def _plan(context: Context, work: PlanWork) -> list[str]:
 
 
 def opening(prompt: Prompt, more: str = "") -> tuple[Message, ...]:
-    """The beginning of a conversation, with what is added to its last message."""
+    """Return the beginning of a conversation, with what is added to its last message."""
     return (*prompt.before, Message("user", f"{prompt.message}\n\n{more}" if more else prompt.message))

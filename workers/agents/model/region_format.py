@@ -49,23 +49,23 @@ _FENCE = "```"
 
 
 def how(mark: str = "") -> str:
-    """How regions are to be answered, with the delimiters' id if they have one."""
+    """Return the instructions for answering regions, with the delimiters' id if they have one."""
     return delimiters.with_id(_HOW, mark)
 
 
 @dataclass(frozen=True, slots=True)
 class Filling:
-    """What an answer makes of the regions, by number."""
+    """The resolutions of regions in an answer, by number."""
 
     lines: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
     conflicts: Mapping[int, str] = field(default_factory=dict)
-    """Why a region can't be filled; under 0 what is said of all of them."""
+    """The reason why a region can't be resolved. The key 0 applies to all regions."""
     summary: str = ""
     flaws: tuple[str, ...] = ()
 
 
 def read_regions(path: str, merge: PartialMerge, reply: str) -> tuple[Edits | None, tuple[Mismatch, ...]]:
-    """The merged file that a reply comes to, or its flaws.
+    """Return the merged file that results from a reply, or the reply's flaws.
 
     Raises:
         AgentError: it says that a region is a conflict.
@@ -74,7 +74,7 @@ def read_regions(path: str, merge: PartialMerge, reply: str) -> tuple[Edits | No
 
 
 def merged(path: str, merge: PartialMerge, filling: Filling) -> tuple[Edits | None, tuple[Mismatch, ...]]:
-    """As `read_regions`, of an answer in any form."""
+    """Return the merged file that results from resolved regions, or their flaws."""
     numbers = range(1, len(merge.regions) + 1)
     given = [*filling.lines, *filling.conflicts]
     flaws = [*filling.flaws]
@@ -113,7 +113,7 @@ def _has_fence(merge: PartialMerge, number: int) -> bool:
 
 
 def parse(reply: str) -> Filling:
-    """What a reply says of the regions."""
+    """Read the resolutions of regions from a reply."""
     if len(reply) > MAX_REPLY_CHARS:
         return Filling(flaws=(f"The reply is over {MAX_REPLY_CHARS} characters long.",))
     answer = answer_of(reply, partial(_item, BlockReader()))
@@ -142,7 +142,7 @@ class _Conflict:
 
 
 def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> Found[Delimited | _Conflict | str] | None:
-    """The region's block, the conflict, or the end of no block on a line."""
+    """Return the region's block, the conflict, or the end of no block on a line."""
     if block := blocks.read(lines, i):
         if not block.kind.startswith("REGION"):
             return None
@@ -159,7 +159,7 @@ def _number(block: Delimited) -> int:
 
 
 def content_of(merge: PartialMerge, filled: Mapping[int, Sequence[str]]) -> bytes:
-    """The merged file. Lines that a side has keep their bytes, new ones get the end that most have.
+    """Return the merged file. Lines that a side has keep their bytes, new ones get the end that most have.
 
     Raises:
         Unwritable: a line holds what the file's encoding can't hold.
@@ -185,12 +185,12 @@ def content_of(merge: PartialMerge, filled: Mapping[int, Sequence[str]]) -> byte
 
 
 def merged_charset(merge: PartialMerge) -> Charset:
-    """How the merged file is written: what explains both sides, and a byte order mark if one has it."""
+    """Return an encoding that fits both sides, with a byte order mark if either has one."""
     sides = sorted(merge.sides, key=lambda side: not side.startswith(codecs.BOM_UTF8))
     return charset_of(b"".join(sides))
 
 
 def shown(charset: Charset, part: bytes) -> str:
-    """A part of the file as a model is shown it: every line ends with a newline."""
+    """Return a part of the file as a model is shown it: every line ends with a newline."""
     text = charset.decode(part).replace("\r\n", "\n")
     return text if not text or text.endswith("\n") else text + "\n"

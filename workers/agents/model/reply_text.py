@@ -47,21 +47,21 @@ _CODE = re.compile(r"`[^`]*`")
 _OBJECT = re.compile(r"\{(?=\s*(?:\"|\Z))")
 _JSON = JSONDecoder()
 MAX_OBJECTS = 20
-"""That may begin on one line."""
+"""The number of JSON objects that may begin on one line."""
 SUMMARY = re.compile(r"SUMMARY:\s*(.*)")
 
 
 @dataclass(frozen=True, slots=True)
 class Found(Generic[T]):
-    """What a format's reader found at the beginning of some lines."""
+    """An item that a format's reader has found at the beginning of some lines."""
 
     item: T
     lines: int
     """How many it takes; all of them whole, but for `rest`."""
     before: str = ""
-    """What stands before it on its first line."""
+    """The text before the item on its first line."""
     rest: str = ""
-    """What stands behind it on its last line."""
+    """The text after the item on its last line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class ReplyPart(Generic[T]):
     """A line of talk, or an item of the answer."""
 
     line: str = ""
-    """Of an item: the line of talk before it, if there is one since the last item."""
+    """The line of prose before an item, if there is one since the previous item."""
     item: T | None = None
     fence: int = 0
     """The number of the code fence that it is in; 0: none."""
@@ -77,7 +77,7 @@ class ReplyPart(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class ReplyAnswer(Generic[T]):
-    """What a reply says, without what does not count."""
+    """The parts of a reply that count as its answer."""
 
     parts: tuple[ReplyPart[T], ...] = ()
     quoted: tuple[ReplyPart[T], ...] = ()
@@ -102,7 +102,7 @@ Reader = Callable[[Sequence[str], int], Found[T] | None]
 
 
 def answer_of(reply: str, read: Reader[T]) -> ReplyAnswer[T]:
-    """What counts of a reply."""
+    """Return the parts of a reply that count as its answer."""
     lines = reply.replace("\r\n", "\n").split("\n")
     parts: list[ReplyPart[T]] = []
     names = set[str]()
@@ -144,7 +144,7 @@ def answer_of(reply: str, read: Reader[T]) -> ReplyAnswer[T]:
 
 
 def _reasoning(line: str) -> re.Match[str] | None:
-    """Where reasoning begins: at the start of a line, or at its end. Else a tag is only spoken of."""
+    """Find the tag that begins reasoning. It counts only at the start or the end of a line."""
     if opened := _OPEN.match(line):
         return opened
     if SUMMARY.match(line) or not line.rstrip().endswith((">", "]", "▷")):
@@ -156,7 +156,7 @@ def _reasoning(line: str) -> re.Match[str] | None:
 
 
 def _end_of_reasoning(lines: Sequence[str], start: int, opened: re.Match[str]) -> tuple[int, str] | None:
-    """The line on which the reasoning ends, and the rest of that line; None if it never ends."""
+    """Return the line on which the reasoning ends, and the rest of that line; None if it never ends."""
     kind = opened.lastgroup or ""
     other = None
     for i in range(start, len(lines)):
@@ -169,11 +169,9 @@ def _end_of_reasoning(lines: Sequence[str], start: int, opened: re.Match[str]) -
 
 
 def _after_reasoning(line: str, names: Collection[str]) -> str | None:
-    """The rest of a line on which reasoning ends that did not begin in the reply; None if there is none.
+    """Return the rest of a line that ends reasoning whose start is not in the reply; else None.
 
-    Args:
-        line: what is looked at.
-        names: of the tags that began reasoning before: it may have spoken of its own end.
+    `names` are the tags that began earlier reasoning, which may have mentioned its own end.
     """
     if SUMMARY.match(line) or not _CLOSE.search(line):
         return None
@@ -189,7 +187,7 @@ def _after_reasoning(line: str, names: Collection[str]) -> str | None:
 
 
 def _name(tag: re.Match[str]) -> str:
-    """The name of a tag; empty for channels, of which only the last is the answer."""
+    """Return the name of a tag; empty for channels, of which only the last is the answer."""
     return "" if tag.lastgroup in (None, "channel") else tag[tag.lastgroup].lower()
 
 
@@ -198,7 +196,7 @@ def _unended(tag: str) -> str:
 
 
 def _without_quotes(parts: Sequence[ReplyPart[T]], unclosed: int) -> ReplyAnswer[T]:
-    """The answer without what is only quoted in it.
+    """Return the answer without what is only quoted in it.
 
     If all items are in code fences, they are the answer. Beside others, those in a fence with talk around it
     are a quote, a draft or an example. Whether others are meant, or those in a fence without an end, can't be
@@ -223,12 +221,12 @@ def _without_quotes(parts: Sequence[ReplyPart[T]], unclosed: int) -> ReplyAnswer
 
 
 def _is_talk(line: str) -> bool:
-    """Whether a line is neither the summary nor a file's path."""
+    """Return whether a line is neither the summary nor a file's path."""
     return not SUMMARY.match(line) and (len(line) > _MAX_PATH_CHARS or not _PATH.fullmatch(line))
 
 
 def json_object(lines: Sequence[str], i: int) -> Found[str] | None:
-    """The JSON object that begins on a line, if one does. For `answer_of`."""
+    """Return the JSON object that begins on a line, if one does. For `answer_of`."""
     line = lines[i]
     for at in (found.start() for found in islice(_OBJECT.finditer(line), MAX_OBJECTS)):
         text = "\n".join((line[at:], *lines[i + 1 :]))

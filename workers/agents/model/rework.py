@@ -27,13 +27,13 @@ class Earlier:
     """A turn of an earlier conversation."""
 
     context: Context
-    """What the prompt was made of."""
+    """The context of the earlier prompt."""
     answer: str
-    """What the agent answered, in blocks."""
+    """The earlier answer, as blocks."""
 
 
 def earlier(context: Context) -> Earlier | None:
-    """The turn that a task continues from; None if there is none, or blocks can't express it."""
+    """Return the turn that a task continues from; None if there is none, or blocks can't express it."""
     former = context.former
     if former is None or not kind_of(context.task.work).is_authored:
         return None
@@ -49,7 +49,7 @@ def earlier(context: Context) -> Earlier | None:
 
 
 def again_parts(context: Context, former: EarlierWork, feedback: tuple[str, ...]) -> list[str]:
-    """What a task is told after its earlier answer: why that was not enough, and what others have changed."""
+    """Explain why the earlier answer was not enough, and show the changes of others."""
     may_write = writable(context)
     parts = feedback_parts("This answer was not accepted, because:", feedback)
     for file in (context.file, *context.others):
@@ -72,11 +72,9 @@ def again_parts(context: Context, former: EarlierWork, feedback: tuple[str, ...]
 
 
 def as_answer(former: EarlierWork, mark: str = "") -> str | None:
-    """The answer, in blocks, that an earlier proposal was made of; None if blocks can't express it.
+    """Express an earlier proposal as an answer in blocks; return None if blocks can't express it.
 
-    Args:
-        former: the proposal.
-        mark: the id of the delimiters that were asked for; one is found if the texts need it.
+    `mark` is the id of the delimiters that were asked for. Without it, one is chosen if the texts need it.
     """
     bodies = []
     for path, made in former.made.items():
@@ -97,7 +95,7 @@ def as_answer(former: EarlierWork, mark: str = "") -> str | None:
 
 
 def _bodies(base: SeenFile, made: SeenFile, mark: str) -> Iterator[str]:
-    """Ways to write an edit down, the shortest first."""
+    """Yield the ways to write an edit as blocks, the shortest first."""
     if base.content == made.content:
         yield "NO CHANGES\n"
         return

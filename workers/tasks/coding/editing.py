@@ -1,4 +1,4 @@
-"""Has a coding agent edit files: continues its draft, judges its edits, and makes a proposal of them.
+"""Runs a coding agent's round of edits: continues its draft, judges its edits, and proposes them.
 
 However the agent ends, its edits are stored as a draft before the checkout is removed.
 """
@@ -83,7 +83,7 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
 
 
 async def _should_start_over(run: AgentRun) -> bool:
-    """Whether a program without conversations has left the conflicts that it was given."""
+    """Return whether a program without conversations has left the conflicts that it was given."""
     if run.program.preset.resume or run.calls.failure is not None or not run.conflicts:
         return False
     edits = (await run.checkout.collect()).edits
@@ -148,7 +148,7 @@ class EditRound:
             message = "\n\n".join(filter(None, (description, messages.start_over_message(self.task), landed)))
         else:
             message = await self._resume(draft)
-        message = "\n\n".join(filter(None, (message, await self._red_head_news())))
+        message = "\n\n".join(filter(None, (message, await self._red_head_message())))
         made: Reconciled | Asked = await self.run.complete(
             description, self._judge, message, self._follow_workspace
         )
@@ -205,12 +205,12 @@ class EditRound:
             return (
                 ""
                 if self.task.on_move is OnMove.IGNORE
-                else await self._move(made) or await self._red_head_news()
+                else await self._move(made) or await self._red_head_message()
             )
         except Unavailable:  # the next call finds the same changes
             return ""
 
-    async def _red_head_news(self) -> str:
+    async def _red_head_message(self) -> str:
         """Return a message, once, if the gate has found the workspace red."""
         if self._knows_red_head or not self.task.terms.is_gated:
             return ""

@@ -56,7 +56,7 @@ class Reconciled:
 
 
 class OthersWork:
-    """What has landed since one agent began, and of which changes the agent has had a notice."""
+    """Tracks the changes that have landed since an agent began, and the notices that it has had of them."""
 
     def __init__(self, checkouts: Checkouts, task: Task, checkout: Checkout) -> None:
         self._checkouts, self._task, self._checkout = checkouts, task, checkout

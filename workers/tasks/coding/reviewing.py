@@ -1,4 +1,4 @@
-"""Has a coding agent review a change, arbitrate a split vote, or add tests to a change."""
+"""Runs a coding agent that reviews a change, arbitrates a split vote, or adds tests to a change."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence

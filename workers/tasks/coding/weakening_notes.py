@@ -1,4 +1,4 @@
-"""What a coding agent's round knows about weakened tests, besides the files: a failed check, and a reason."""
+"""Tracks the evidence of weakened tests that files don't show: a failed check, and the agent's reason."""
 
 import asyncio
 from collections.abc import Sequence

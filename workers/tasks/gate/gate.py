@@ -63,7 +63,7 @@ class Gate:
         self._files, self._records, self._checks, self._width = files, records, checks, width
         self._workspaces, self._writer = files.workspaces, checks.writer
         self._memories = LRUCache[str, CheckMemory](MAX_REMEMBERED)
-        """What is known of the checks of each workspace."""
+        """The remembered runs of each workspace's check."""
 
     async def serve(self, workspace: str, proposal: int) -> None:
         """Run steps until the proposal at this offset has left the queue.
@@ -211,7 +211,7 @@ class Gate:
         return bool(await run_while(lambda: self._is_current(stack, size), run_all(), math.inf))
 
     async def _is_current(self, stack: Stack, size: int) -> bool:
-        """Whether the first proposals of a stack are still queued, on the same head."""
+        """Return whether the first proposals of a stack are still queued, on the same head."""
         head, now = stack.head, await self._workspaces.view(stack.head.name)
         if now is None or (now.base, now.changes) != (head.base, head.changes):
             return False

@@ -43,7 +43,7 @@ class Inspection:
     step: str
     _results: dict[int, RunResult] = field(default_factory=dict)
     _found: dict[int, Collection[CheckFinding]] = field(default_factory=dict)
-    """What the runs show of each prefix."""
+    """The findings of each prefix."""
 
     async def records(self, size: int, basis: Basis) -> list[ProposalRecord]:
         """Return the records that land the batch with its findings, or else those that return proposals.
@@ -147,7 +147,7 @@ class Inspection:
         return self._found[prefix]
 
     def _needs_proof(self, prefix: int) -> bool:
-        """Whether one failed run is not enough: it may be flaky, or would cost an agent a round."""
+        """Return whether one failed run is not enough: it may be flaky, or would cost an agent a round."""
         terms = (item.proposed.terms for item in self.stack.items[:prefix])
         return self.stack.head.gate.flaky > 0 or any(one.has_failed_check for one in terms)
 

@@ -1,4 +1,4 @@
-"""What a worker remembers of the runs of a workspace's check. Losing it only costs runs.
+"""Remembers the runs of a workspace's check. If this memory is lost, the runs are repeated.
 
 Runs are kept by tree, so a failed prefix is still known to fail after a part of it has landed.
 """
@@ -30,11 +30,11 @@ class CheckMemory:
     trees: list[int] = field(default_factory=lambda: [0])
     """A fingerprint of each prefix's tree."""
     runs: dict[int, list[CheckRun]] = field(default_factory=dict)
-    """By fingerprint."""
+    """The runs on each tree, by its fingerprint."""
     moves: int = 0
     """The number of times that runs were started."""
     slowest_pass: float | None = None
-    """In seconds."""
+    """The duration of the slowest whole run that has passed, in seconds."""
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
         """Follow the head through the changes that have landed, and forget trees outside the new stack."""

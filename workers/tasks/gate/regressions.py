@@ -14,7 +14,7 @@ class Regressions:
 
     failed: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
-    """They pass on the head, and their whole report is missing, as it is if a module does not compile."""
+    """Tests that pass on the head, and whose whole report is missing, as when a module does not compile."""
 
     @property
     def names(self) -> frozenset[str]:

@@ -37,7 +37,7 @@ class CheckRun:
     is_cut_short: bool = False
     """The run was stopped before the gate's time limit, because it took far longer than those that pass."""
     arguments: Mapping[str, str] = field(default_factory=dict)
-    """What `recheck` needs to run each failed test; empty for one that can't be named."""
+    """The argument of `recheck` for each failed test; empty if the test can't be named."""
     order: int = 0
     """A run with a higher number has begun after this one had ended."""
 
@@ -116,7 +116,7 @@ class BlameFirst:
     run: CheckRun
     regressions: Regressions = field(default_factory=Regressions)
     is_unproven: bool = False
-    """It is not at fault, but must not land unchecked, and the head is red."""
+    """The proposal is not at fault, but it must not land unchecked, and the head is red."""
 
 
 def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
@@ -155,7 +155,7 @@ def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
 
 
 def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
-    """Whether the red head explains a failed run."""
+    """Return whether the red head explains a failed run."""
     if (
         run.outcome is not CheckOutcome.FAILED
         or run.report is None

@@ -9,11 +9,7 @@ from codeconvoy.workers.projection.protocol import WorkspaceView
 def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed: str | None) -> int | None:
     """Return the change up to which the branch is written; None if it must stay as it is.
 
-    Args:
-        view: the workspace.
-        lineage: its changes.
-        number: the last change that the branch holds.
-        pushed: the tip of the branch, if a person has put it there.
+    `number` is the last change on the branch. `pushed` is its tip, if a person has put it there.
     """
     green = view.gate.green
     if green is None or green == view.changes:
@@ -26,7 +22,7 @@ def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed:
 
 
 def awaits_check(view: WorkspaceView, lineage: Lineage, published: int, wanted: int) -> bool:
-    """Whether the branch lacks a wanted change or a person's commit only because the head is unchecked."""
+    """Return whether only an unchecked head keeps a wanted change or a person's commit off the branch."""
     if view.gate.green is None or view.changes in (view.gate.green, view.gate.red):
         return False
     is_held = published < max(wanted, view.gate.green)

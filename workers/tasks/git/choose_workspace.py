@@ -38,13 +38,8 @@ async def choose_workspace(
 ) -> Entered:
     """Enter the last workspace of the job's ref if its work is pending, or else open the next one.
 
-    Args:
-        access: reads and writes workspaces.
-        task: the import. Its workspace is the name that the first one gets.
-        work: what the job asks for.
-        source: the repository at the job's ref.
-        asked: the base of a new workspace.
-        remote: the server side, if the job has a pull request.
+    The first workspace is named `task.workspace`, and a new one gets the base `asked`. There is a `remote` if
+    the job has a pull request.
 
     Raises:
         BadInput: the branch that the job names can't be used.
@@ -96,7 +91,7 @@ async def _continue(
 async def _workspaces_of_ref(
     access: WorkspaceAccess, task: Task, source: Source, asked: Base
 ) -> tuple[list[WorkspaceView], str]:
-    """The workspaces of the job's ref, the oldest first, and the name of the next one.
+    """Return the workspaces of the job's ref, the oldest first, and the name of the next one.
 
     The first workspace is named after the ref as its job spelled it, such as `HEAD`.
     """
@@ -120,7 +115,7 @@ async def _workspaces_of_ref(
 
 
 def _last(known: Sequence[WorkspaceView], spelled: str) -> WorkspaceView | None:
-    """The workspace that a job may continue. Earlier versions kept one for each spelling of a ref."""
+    """Return the workspace that a job may continue. Earlier versions kept one for each spelling of a ref."""
     if not any(view.base.follows for view in known):
         known = [view for view in known if view.name == spelled] or known
     return known[-1] if known else None

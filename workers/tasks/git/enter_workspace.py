@@ -24,7 +24,7 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 _OPEN_SECONDS = 60.0
 _LISTED_BYTES = 120
-"""Of a listed file in a record, besides its path: an upper bound."""
+"""The most bytes that a listed file takes in a record, without its path."""
 _OWN = "Give the job a workspace of its own: `workspace` in the job file, or --workspace NAME"
 
 
@@ -37,7 +37,7 @@ class Entered(NamedTuple):
 
     view: WorkspaceView
     start: str
-    """What the job starts from, and why, for its user."""
+    """A sentence for the user on the job's starting point."""
     commit: str = ""
     """The commit that it starts from, if that is not the one that its ref names."""
 
@@ -139,7 +139,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
 
 
 def listed_parts(files: Files) -> Iterator[tuple[Listed, ...]]:
-    """The base tree in parts that fit into records. Names that are not UTF-8 stay in git alone."""
+    """Return the base tree in parts that fit into records. Names that are not UTF-8 stay in git alone."""
     part: list[Listed] = []
     size = 0
     for path, entry in files.items():
@@ -160,7 +160,7 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
         BadInput: names what differs.
     """
     base = view.base
-    if _spelled(work.repository) != _spelled(base.repository):
+    if _canonical_name(work.repository) != _canonical_name(base.repository):
         raise BadInput("repository", f"its workspace {view.name!a} is one of {base.repository!a}", _OWN)
     for field, asked, has in (("branch", work.branch, base.branch), ("check", work.check, base.check)):
         if asked and asked != has:
@@ -173,8 +173,8 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
     check_name_free(source, base.branch)
 
 
-def _spelled(repository: str) -> str:
-    """One spelling for all names of a repository."""
+def _canonical_name(repository: str) -> str:
+    """Return the canonical spelling of a repository's name."""
     location = locate(repository)
     if isinstance(location, Local):
         return str(location.path.resolve()).removesuffix("/.git")
@@ -182,7 +182,7 @@ def _spelled(repository: str) -> str:
 
 
 def _check_new_branch(source: Source, workspace: str, base: Base) -> None:
-    """Refuse a branch for a new workspace that can't be created, or that somebody else works on."""
+    """Refuse a new workspace's branch if it can't be created, or if it is in use."""
     check_name_free(source, base.branch)
     try:
         check_not_checked_out(source, base.branch)

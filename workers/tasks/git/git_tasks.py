@@ -73,7 +73,10 @@ class GitTasks(Executor):
         return await self._jobs.job(task.job_id) if task.job_id and self._jobs is not None else None
 
     async def _may_wait(self, task: Task) -> bool:
-        """Whether a task may wait for its user. A command shows no notice, and a cancelled job must end."""
+        """Return whether a task may wait for its user.
+
+        A command without a job shows no notice, and a cancelled job must end.
+        """
         if not task.job_id:
             return False
         job = await self._job_of(task)

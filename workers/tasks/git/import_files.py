@@ -119,7 +119,7 @@ async def _enter(
 async def _select(
     access: WorkspaceAccess, view: WorkspaceView, work: ImportWork, source: Source
 ) -> tuple[Selection, Mapping[str, SeenFile], tuple[str, ...]]:
-    """The job's files as they are now with the existing tests of them, and where protected links lead."""
+    """Return the job's current files with their existing tests, and the targets of protected links."""
     lineage = await access.lineage(view, source)
     files = files_after(await asyncio.to_thread(files_of, source.repo, lineage.base), lineage.changes)
     wanted = await asyncio.to_thread(match, files, work.files, work.exclude, work.paths)
@@ -172,7 +172,7 @@ async def _links(
 
 
 def _parts(files: Sequence[SourceFile], seen: Mapping[str, SeenFile]) -> Iterator[tuple[Carried, ...]]:
-    """The contents that are not on the log yet, in parts that fit into records; the last one may be empty."""
+    """Split the contents that are not on the log yet to fit records. The last part may be empty."""
     part: list[Carried] = []
     size = 0
     for file in files:

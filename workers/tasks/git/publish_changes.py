@@ -92,7 +92,7 @@ async def _take_in_ref(
 
 
 def _takes_in_ref(view: WorkspaceView, work: PublishWork) -> bool:
-    """Whether the ref may be taken in now.
+    """Return whether the ref may be taken in now.
 
     It lands unchecked, which spoils a running step of the gate. With a pull request, it would push what the
     user has committed in the meantime.
@@ -212,7 +212,7 @@ async def _publish_red(
 
 
 def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterator[Change]:
-    """The changes that need a commit after `start`. A person's rewrite of the branch is there already."""
+    """Yield the changes that need a commit after `start`. A person's rewrite of the branch needs none."""
     written: dict[str, Entry | None] = {}
 
     def held(path: str) -> Entry | None:
@@ -226,7 +226,7 @@ def _unwritten(source: Source, start: str, changes: Sequence[Change]) -> Iterato
 
 
 def _start(lineage: Lineage, source: Source, tip: str | None) -> tuple[str, int]:
-    """The commit to go on from, with its change: the newest on the branch, or the last published one."""
+    """Return the commit to build on, and its change: the newest on the branch, or the last published one."""
     known = lineage.published
     if tip is None:
         return (known.commit, known.change) if known and known.commit in source.repo else (lineage.base, 0)

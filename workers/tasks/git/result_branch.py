@@ -77,7 +77,7 @@ def _check_not_reset(source: Source, view: WorkspaceView, known: Published, tip:
 
 
 def _rewritten_files(repo: pygit2.Repository, lineage: Lineage, known: Published, tip: str) -> Differences:
-    """The files that differ between the last publication and the commit that has replaced it."""
+    """Return the files that differ between the last publication and the commit that has replaced it."""
     if known.commit in repo:
         return changed_files(repo, known.commit, tip)
     old, new = files_after(files_of(repo, lineage.base), lineage.changes[: known.change]), files_of(repo, tip)

@@ -34,7 +34,7 @@ _NAMED = 5
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """What a path holds at some time; without an entry there is no file."""
+    """A version of a file. If it has no entry, the file does not exist."""
 
     entry: Entry | None
     content: bytes | None = None
@@ -42,14 +42,14 @@ class Version:
 
 @dataclass(frozen=True, slots=True)
 class OwnChange:
-    """What tasks of a job made of a file in one go."""
+    """A job's consecutive changes of one file, taken as one step."""
 
     before: Version
     after: Version
 
 
 def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
-    """The file without these steps of a job, which are in their order; None if they can't be told apart.
+    """Return the file without these ordered steps; None if they can't be separated from other changes.
 
     A step that nobody went on from is set back to what was before. Else git merges the opposite of the step
     into the file.
@@ -127,7 +127,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
 
 
 def _is_squashed(view: WorkspaceView, change: int, cache: Path) -> bool:
-    """Whether the ref has a change under another commit id. Publishing would then take it in again."""
+    """Return whether the ref has a change under another commit id. Publishing would then take it in again."""
     published = view.published
     if published is None or published.change < change:
         return False
@@ -155,7 +155,7 @@ async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
 
 
 def _steps(versions: Sequence[SeenFile], own: set[int]) -> list[OwnChange]:
-    """What these changes made of a file; those that follow each other are one step.
+    """Return the steps in which these changes edit a file. Consecutive changes are one step.
 
     If others have set the file back to what was before a step, it counts no more: who does the same again
     afterwards has work of their own.

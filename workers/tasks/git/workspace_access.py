@@ -78,7 +78,7 @@ class WorkspaceAccess:
         return Lineage(view.name, view.base.commit, changes, view.published, since)
 
     async def unpublished(self, view: WorkspaceView, source: Source) -> Lineage:
-        """As `lineage`, without the changes whose published commits the repository still has."""
+        """Return the lineage without the changes whose published commits the repository still has."""
         known = view.published
         return await self.lineage(view, source, known.change if known and known.commit in source.repo else 0)
 
@@ -107,7 +107,7 @@ class WorkspaceAccess:
     async def _taken_without_change(
         self, source: Source, lineage: Lineage, tip: str, heads: Sequence[str]
     ) -> list[str]:
-        """The newest commit of `tip` that was taken in and brought nothing new, as a squash of the branch.
+        """Return the newest commit of `tip` that was taken in without a change, such as a squash.
 
         No change names it. If its edits were taken in again, they would undo later work on these files.
         """
@@ -194,7 +194,7 @@ def _author_and_subject(repo: pygit2.Repository, commit: str) -> tuple[str, str]
 
 
 def parts_of(edits: Sequence[Edit], most: int = sys.maxsize) -> Sequence[Sequence[Edit]]:
-    """The edits in parts that fit into records, at least one, of at most so many edits each."""
+    """Return the edits in parts that fit into records, at least one, of at most so many edits each."""
     parts: list[list[Edit]] = [[]]
     size = 0
     for edit in edits:
@@ -214,7 +214,7 @@ def _reason(answer: Answer | None) -> str:
 
 
 def files_after(base: Files, changes: Sequence[Change]) -> dict[str, Entry]:
-    """The files of a workspace, from those of its base and all changes since."""
+    """Return the files of a workspace, from those of its base and all changes since."""
     files = dict(base)
     for change in changes:
         for path, _, after in change.files:
@@ -228,7 +228,7 @@ def files_after(base: Files, changes: Sequence[Change]) -> dict[str, Entry]:
 def edits_of(
     repo: pygit2.Repository, found: Differences, now: Mapping[str, SeenFile], attributes: Attributes
 ) -> tuple[Edit, ...]:
-    """What a commit changes, as edits of a workspace that holds these files now.
+    """Return a commit's changes as edits of a workspace that now holds these files.
 
     Edits name blobs of the repository. Files that jobs use come with their contents, to be read
     at once, as far as they fit into a record. Edits that conflict come first.
@@ -260,7 +260,7 @@ def _size(path: str) -> int:
 
 
 def _as_stored(file: SeenFile, attributes: Attributes) -> Entry | None:
-    """The file as publishing writes it: with other line ends, if `.gitattributes` ask for them."""
+    """Return the file as publishing writes it: with other line ends, if `.gitattributes` ask for them."""
     if file.entry is None or file.content is None or file.entry.mode is Mode.SYMLINK:
         return file.entry
     content = attributes.stored(file.path, file.content, lambda: b"")

@@ -62,7 +62,7 @@ async def write_changes(
 
 
 async def _committed_blobs(access: WorkspaceAccess, source: Source, lineage: Lineage) -> set[str]:
-    """The blobs of the base commit, and of all commits that the workspace has taken in."""
+    """Return the blobs of the base commit, and of all commits that the workspace has taken in."""
     base = await asyncio.to_thread(files_of, source.repo, lineage.base)
     changes = await access.workspaces.changes(lineage.workspace)
     taken = (after for change in changes if change.commit for _, _, after in change.files)

@@ -23,7 +23,7 @@ pre-commit --version 2>/dev/null || {{
 }}
 git init -q /tmp/hooks && cp .pre-commit-config.yaml /tmp/hooks && cd /tmp/hooks
 {_OWN_PRE_COMMIT} pre-commit install-hooks"""
-"""In a repository of its own, so that the result depends on the configuration alone."""
+"""Installs the hooks in a repository of their own, so that the result depends only on the configuration."""
 
 MANAGERS: Mapping[str, HookManager] = {
     "pre-commit": HookManager(f"{_OWN_PRE_COMMIT} pre-commit run", _INSTALL_PRE_COMMIT),

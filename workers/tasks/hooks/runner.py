@@ -56,10 +56,10 @@ staged and it runs again, as a person would do. At the end the staged files that
 
 @dataclass(frozen=True, slots=True)
 class HookResult:
-    """What the hooks have made of a change."""
+    """The result of running the hooks on a change."""
 
     refusal: str = ""
-    """Their output, if they refuse the change."""
+    """The hooks' output, if they refuse the change."""
     obstacle: str = ""
     """Why they can't judge any change, in one line."""
     edits: Sequence[FileChange] = ()
@@ -105,7 +105,7 @@ class HookRunner:
     async def _judge(
         self, before: SnapshotTree, after: SnapshotTree, unchanged: SnapshotTree, may_be_broken: bool
     ) -> HookResult:
-        """With `may_be_broken`, the change edits the hooks, so even a missing tool may be its fault."""
+        """Run the hooks. If the change edits them (`may_be_broken`), a missing tool may be its fault."""
         result = await self._run(before, after)
         if not result.refusal:
             return result
@@ -161,7 +161,7 @@ class HookRunner:
 
 
 async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:
-    """Add a line on the job's hooks to the result of a preflight that lets the job go on."""
+    """Add a line on the job's hooks to the result of a preflight, unless that stops the job."""
     if not (runner.hooks and preflight.executed):
         return preflight
     return msgspec.structs.replace(preflight, reason=f"{preflight.reason}\n{await runner.describe(tree)}")

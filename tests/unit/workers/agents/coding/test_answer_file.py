@@ -20,7 +20,7 @@ COUNT = AnswerFile("count", msgspec.json.Decoder(int).decode)
 
 
 class Unwatched(AgentRun):
-    async def _news(self, news, progress):
+    async def _pending_messages(self, news, progress):
         return ""
 
 

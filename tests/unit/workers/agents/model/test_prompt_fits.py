@@ -10,9 +10,8 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Context
-from codeconvoy.workers.agents.model.prompt_limit import prompt_limit
 from codeconvoy.workers.agents.model.prompt_room import MAX_NAMED
-from codeconvoy.workers.agents.model.prompts import MAX_PROMPT_CHARS, build
+from codeconvoy.workers.agents.model.prompts import MAX_PROMPT_CHARS, build, prompt_limit
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.repo_map.outline import Outliner

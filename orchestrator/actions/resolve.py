@@ -26,7 +26,7 @@ from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.text_merge import merge_text
 from codeconvoy.workers.resolution.three_way import Clash, MergedTree
 from codeconvoy.workers.resolution.validate import objections, unreadable
-from codeconvoy.workers.tasks.merge_tasks import merged_edits
+from codeconvoy.workers.tasks.merges.executor import merged_edits
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 
 ANSWER_SECONDS = 60.0

@@ -12,9 +12,9 @@ from codeconvoy.orchestrator.project.services import detect_services
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.sandbox.service_presets import preset_of
-from codeconvoy.workers.tasks.hooks.managers import MANAGERS
-from codeconvoy.workers.tasks.preflight import CHECK_SECONDS
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS
+from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 
 def with_services_and_hooks(

@@ -4,8 +4,8 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, read_commit
 from codeconvoy.workers.roles.sandboxes import preparations_of
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.tasks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 
 
 def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:

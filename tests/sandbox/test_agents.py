@@ -18,7 +18,7 @@ from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 from codeconvoy.workers.sandbox.session import Session
-from codeconvoy.workers.tasks.coding.others_work import OthersWork
+from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork
 from tests.support.checkout_world import CheckoutWorld
 from tests.support.git_repos import git
 from tests.support.task_world import a_task

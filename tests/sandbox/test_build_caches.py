@@ -15,8 +15,8 @@ from codeconvoy.workers.checkouts.snapshots import read_commit
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.tasks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.git_repos import commit
 from tests.support.preparing import Project

@@ -10,10 +10,10 @@ from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.checkouts.checkouts import Checkouts
 from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.tasks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.hooks.agent_hooks import AgentHooks
-from codeconvoy.workers.tasks.hooks.runner import HookRunner
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
+from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.preparing import Project
 from tests.support.waits import WAIT_SECONDS
 

@@ -21,9 +21,9 @@ from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.tasks.gate.checker import SandboxChecker
-from codeconvoy.workers.tasks.gate.gate import Gate
-from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
+from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.coding_agents import installed_agents
 from tests.support.git_repos import git, repository

@@ -34,12 +34,12 @@ from codeconvoy.workers.projection.record_reader import RecordReader
 from codeconvoy.workers.projection.stored_fields import StoredFields
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
-from codeconvoy.workers.tasks.agent_context import ContextReader
-from codeconvoy.workers.tasks.agent_tasks import AgentTasks
-from codeconvoy.workers.tasks.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agents.contexts import ContextReader
+from codeconvoy.workers.tasks.agents.executor import AgentTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merge_tasks import MergeTasks
+from codeconvoy.workers.tasks.merges.executor import MergeTasks
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.change_feed import SimChangeFeed
 from tests.simulation.loop import SimulationLoop

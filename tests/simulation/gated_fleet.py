@@ -24,11 +24,11 @@ from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.git.contents import changed_since
 from codeconvoy.workers.projection.protocol import Workspaces
 from codeconvoy.workers.roles.handlers import Handlers
-from codeconvoy.workers.tasks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.gate.executor import GateTasks
-from codeconvoy.workers.tasks.gate.gate import Gate
-from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.gate.search import CheckRun
+from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
+from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.git.workspace_access import PEOPLE, files_after
 from codeconvoy.workers.tasks.task_handler import Executor
 from tests.simulation.fleet import SimFleet

@@ -26,7 +26,7 @@ from codeconvoy.workers.detector.answers import fact_of
 from codeconvoy.workers.engine.fold_consumer import FoldLimits
 from codeconvoy.workers.projection.contents import Blobs, Contents
 from codeconvoy.workers.projection.task_records import TaskRecords
-from codeconvoy.workers.tasks.gate.search import BlameFirst, Evidence, RunChecks
+from codeconvoy.workers.tasks.checks.gate.search import BlameFirst, Evidence, RunChecks
 from tests.simulation.world import NEVER
 
 _fold, _settle = landing.fold, landing._settle
@@ -130,7 +130,7 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     "batch lands out of turn": FleetBug(
         {
             "codeconvoy.schemas.workspace.gate.is_in_turn": lambda gate, stamp, head: True,
-            "codeconvoy.workers.tasks.gate.gate.Gate._is_current": AsyncMock(return_value=True),
+            "codeconvoy.workers.tasks.checks.gate.gate.Gate._is_current": AsyncMock(return_value=True),
         },
         ["_gate"],
         world="gate",
@@ -139,7 +139,9 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
         {"codeconvoy.schemas.gate_records.Stamp.is_green": True}, ["_gate"], world="gate"
     ),
     "blame without checking the head": FleetBug(
-        {"codeconvoy.workers.tasks.gate.search._prove": blame_for_two_failures}, ["_gate"], world="gate"
+        {"codeconvoy.workers.tasks.checks.gate.search._prove": blame_for_two_failures},
+        ["_gate"],
+        world="gate",
     ),
     "approval survives any merge": FleetBug(
         {f"{_RULES}.must_hold": lambda workspace, proposed: proposed.terms.hold and bool(proposed.edits)},

@@ -19,9 +19,9 @@ from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
-from codeconvoy.workers.tasks.coding.check import AgentCheck
-from codeconvoy.workers.tasks.coding.editing import EditRound
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
+from codeconvoy.workers.tasks.agents.coding.editing import EditRound
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support import contexts
 from tests.support.checkout_world import CheckoutWorld, collect
 

@@ -29,10 +29,10 @@ from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.tasks.coding.check import AgentCheck
-from codeconvoy.workers.tasks.coding.editing import EditRound
-from codeconvoy.workers.tasks.merge_tasks import MergeTasks
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
+from codeconvoy.workers.tasks.agents.coding.editing import EditRound
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.tasks.merges.executor import MergeTasks
 from tests.support import contexts
 from tests.support.checkout_world import CheckoutWorld, shell
 from tests.support.git_repos import git, tree_of

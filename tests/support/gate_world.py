@@ -11,11 +11,11 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.sandbox.junit import JunitReport, ReportedTest
-from codeconvoy.workers.tasks.gate.checker import CheckRequest
-from codeconvoy.workers.tasks.gate.executor import GateTasks
-from codeconvoy.workers.tasks.gate.gate import Gate
-from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.gate.search import CheckRun
+from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
+from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from tests.support.fakes.workspaces import NAME
 from tests.support.task_world import Files, TaskWorld
 

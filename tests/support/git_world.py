@@ -31,7 +31,7 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.text_merge import merge_text
-from codeconvoy.workers.tasks.git.git_tasks import GitTasks
+from codeconvoy.workers.tasks.git.executor import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces

@@ -49,11 +49,11 @@ from codeconvoy.workers.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.store.partition_state import MemoryStore
-from codeconvoy.workers.tasks.agent_context import ContextReader
-from codeconvoy.workers.tasks.agent_tasks import AgentTasks
-from codeconvoy.workers.tasks.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agents.contexts import ContextReader
+from codeconvoy.workers.tasks.agents.executor import AgentTasks
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merge_tasks import MergeTasks
+from codeconvoy.workers.tasks.merges.executor import MergeTasks
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.fakes.blobs import MemoryBlobs
 from tests.support.fakes.bus import MemoryBus

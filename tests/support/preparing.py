@@ -17,9 +17,9 @@ from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.tasks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.coding.drafts import collect_unfinished
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.checkout_world import CheckoutWorld
 

@@ -19,21 +19,21 @@ from codeconvoy.workers.repo_map.mapper import Mapper, RedisMaps
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
 from codeconvoy.workers.roles.fleet_protocol import WorkerFleet
 from codeconvoy.workers.roles.sandboxes import preparations_of
-from codeconvoy.workers.tasks.agent_context import ContextReader
-from codeconvoy.workers.tasks.agent_tasks import AgentTasks
-from codeconvoy.workers.tasks.coding.executor import CodingAgent
-from codeconvoy.workers.tasks.coding.runs import Tools
-from codeconvoy.workers.tasks.command_outputs import CommandOutputs
-from codeconvoy.workers.tasks.context_agent import ContextAgent
-from codeconvoy.workers.tasks.gate.checker import SandboxChecker
-from codeconvoy.workers.tasks.gate.executor import GateTasks
-from codeconvoy.workers.tasks.gate.gate import Gate
-from codeconvoy.workers.tasks.gate.recorded_checks import RecordedChecks
-from codeconvoy.workers.tasks.git.git_tasks import GitTasks
+from codeconvoy.workers.tasks.agents.coding.agent import CodingAgent
+from codeconvoy.workers.tasks.agents.coding.runs import Tools
+from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
+from codeconvoy.workers.tasks.agents.contexts import ContextReader
+from codeconvoy.workers.tasks.agents.executor import AgentTasks
+from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.checks.executor import RunnerTasks
+from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
+from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
+from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.git.executor import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
-from codeconvoy.workers.tasks.merge_tasks import MergeTasks
-from codeconvoy.workers.tasks.runner_tasks import RunnerTasks
+from codeconvoy.workers.tasks.merges.executor import MergeTasks
 from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
 
 

@@ -1,1 +1,1 @@
-"""The tasks of workers: agents, merges, git, tests."""
+"""Handles tasks: `task_handler` does the steps that all share, and each folder has an `executor`."""

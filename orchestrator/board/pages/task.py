@@ -25,7 +25,7 @@ from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.tasks.command_outputs import read_output
+from codeconvoy.workers.tasks.checks.command_outputs import read_output
 
 ENTRIES_PER_PAGE = 200
 MAX_OUTPUT_CHARS = 50_000

@@ -37,9 +37,9 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.roles.factory import check_declared
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.tasks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.hooks.runner import HookRunner, with_hook_trial
-from codeconvoy.workers.tasks.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
+from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
 
 DEFAULT_BUDGET = 20.0
 """Dollars for each job."""

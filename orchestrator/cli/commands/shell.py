@@ -19,9 +19,9 @@ from codeconvoy.orchestrator.project.terminal import STANDARD, is_interactive, o
 from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.tasks.check_setup import CheckSetup
-from codeconvoy.workers.tasks.diagnosis import remedy_for_prepare
-from codeconvoy.workers.tasks.snapshot_commands import SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.preflight.diagnosis import remedy_for_prepare
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
 
 SECONDS = 24 * 3_600
 _SHELL = "export PS1='(sandbox) $PWD\\$ '; command -v bash >/dev/null && exec bash --norc; exec sh"

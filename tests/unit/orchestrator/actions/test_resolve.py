@@ -33,7 +33,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
 from codeconvoy.workers.projection.protocol import SeenFile, Snapshot
 from codeconvoy.workers.resolution.object_store import file_entry
-from codeconvoy.workers.tasks.merge_sides import MergeSides
+from codeconvoy.workers.tasks.merges.sides import MergeSides
 from tests.support.git_repos import commit, repository, tree_of
 from tests.support.memory_fleet import CODEC, MemoryFleet, replacing
 from tests.support.waits import WAIT_SECONDS

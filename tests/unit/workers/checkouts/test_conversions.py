@@ -7,7 +7,7 @@ import pytest
 
 from codeconvoy.workers.checkouts import lfs
 from codeconvoy.workers.checkouts.snapshots import read_commit
-from codeconvoy.workers.tasks.coding.drafts import left_out_patches
+from codeconvoy.workers.tasks.agents.coding.drafts import left_out_patches
 from tests.support.checkout_world import CheckoutWorld, collect, edits, move, shell
 from tests.support.git_repos import commit, git, repository
 from tests.support.static_git_server import serve_repositories

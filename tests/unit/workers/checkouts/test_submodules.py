@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.checkouts.snapshots import describe_missing, read_commit
 from codeconvoy.workers.checkouts.submodules import host_of, resolve_url
-from codeconvoy.workers.tasks.coding.drafts import left_out_patches
+from codeconvoy.workers.tasks.agents.coding.drafts import left_out_patches
 from tests.support.checkout_world import CheckoutWorld, collect, move, shell
 from tests.support.git_repos import commit, git, repository
 from tests.support.static_git_server import serve_repositories

@@ -12,7 +12,7 @@ from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.junit import argument_for, parse_report
 from codeconvoy.workers.sandbox.junit_files import MAX_FILE_BYTES, JunitFiles
-from codeconvoy.workers.tasks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from tests.support.git_repos import repository
 
 REPORTS = Path(__file__).parents[3] / "data" / "junit"

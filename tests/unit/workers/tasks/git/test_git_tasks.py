@@ -14,7 +14,7 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork
 from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.git import enter_workspace, import_files, workspace_access
-from codeconvoy.workers.tasks.git.git_tasks import GitTasks
+from codeconvoy.workers.tasks.git.executor import GitTasks
 from tests.support.git_repos import commit, git, repository, tree_of
 from tests.support.git_world import GitWorld
 from tests.support.task_world import a_task

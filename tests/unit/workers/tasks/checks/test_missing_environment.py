@@ -1,0 +1,73 @@
+"""Messages that show a broken environment, and those that only quote one."""
+
+import pytest
+
+from codeconvoy.workers.tasks.checks.preflight.missing_environment import find_lack
+
+PYTEST = """=== FAILURES ===
+___ test_retry ___
+    server = Mock(side_effect=OSError("Connection refused"))
+E   {error}
+--- Captured log call ---
+ERROR    shop:retry.py:9 Connection refused
+=== short test summary info ===
+1 failed in 0.1s
+"""
+
+
+@pytest.mark.parametrize(
+    ("output", "thing"),
+    [
+        (PYTEST.format(error="redis.ConnectionError: Error 111 connecting. Connection refused."), "a server"),
+        (
+            PYTEST.format(error="TypeError: x") + "curl: (7) Failed to connect to localhost port 80",
+            "a server",
+        ),
+        (
+            'OperationalError: connection to server on socket "/run/.s.PGSQL.5432" failed: No such file',
+            "a server",
+        ),
+        ("  error: 'connect ECONNREFUSED 127.0.0.1:5432'", "a server"),
+        ("    db_test.go:12: dial tcp 127.0.0.1:6379: connect: connection refused", "a server"),
+        ("a_test.go:9: dial tcp: lookup shop.example on [::1]:53: read: connection refused", "the network"),
+        (
+            "socket.gaierror: [Errno -3] Temporary failure in name resolution\n1 failed, 80 passed",
+            "the network",
+        ),
+        ("ImproperlyConfigured: Set the SECRET_KEY environment variable", "the variable SECRET_KEY"),
+        ("error: Environment variable not found: DATABASE_URL.", "the variable DATABASE_URL"),
+        ("Error: Missing required environment variable: TOKEN", "the variable TOKEN"),
+        ("panic: SHOP_URL must be set", "the variable SHOP_URL"),
+        ("Error: ENOENT: no such file or directory, open 'config/local.json'", "the ignored file local.json"),
+        ("Error: ENOENT: no such file or directory, open 'config/other.json'", None),
+        ("Error: Cannot find module './cart' imported from config/local.json", None),
+        ("SyntaxError: cannot parse config/local.json", None),
+        (PYTEST.format(error="TypeError: x"), None),
+        (PYTEST.format(error="assert 'timeout' == 'Connection refused'"), None),
+        ("ok 1 - retries on ECONNREFUSED\nnot ok 2 - adds", None),
+        ("not ok 1 - retries on ECONNREFUSED\nTypeError: x", None),
+        ("✕ reports connection refused (3 ms)\n● client reports connection refused\nTypeError: x", None),
+        ("FAIL  a.test.js > stops if API_KEY is not set\nTypeError: x", None),
+        ("WARNING: SENTRY_DSN is not set\nTypeError: x", None),
+        ("test_db (a.T.test_db) ... skipped 'DATABASE_URL is not set'\nTypeError: x", None),
+    ],
+)
+def test_what_a_check_lacks(output, thing):
+    lack = find_lack(output, "config/local.json".__eq__)
+    assert (lack and lack.thing) == thing
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?",
+        "E   docker.errors.DockerException: Error while fetching server API version: ('Connection aborted.')",
+        "java.lang.IllegalStateException: Could not find a valid Docker environment. Please see logs",
+        "Error: Could not find a working container runtime strategy",
+        "panic: rootless Docker not found [recovered]",
+        "FileNotFoundError: [Errno 2] No such file or directory: 'docker'",
+        "make: docker-compose: No such file or directory",
+    ],
+)
+def test_tests_that_need_docker_are_recognised(line):
+    assert find_lack(f"{line}\nConnection refused").thing == "Docker"

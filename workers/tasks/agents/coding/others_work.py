@@ -1,0 +1,238 @@
+"""Keeps a coding agent from undoing what others have landed since it began, unless it does so after a notice.
+
+Nothing here depends on what the agent has read. A search, a backup or a test run reads files that its model
+never sees, and the model then writes them from memory.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import BRANCH_CHANGE, UNKNOWN_START, Notice, Proposed, StoredResult
+from codeconvoy.schemas.results import Overlap, Worked
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.agents.coding.notices import BY_HOOK, notice_message
+from codeconvoy.workers.checkouts.checkout import Checkout
+from codeconvoy.workers.checkouts.checkouts import Checkouts
+from codeconvoy.workers.checkouts.collecting import Collected
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.projection.task_records import task_ids
+from codeconvoy.workers.resolution.file_history import FileVersion, HistoryStep
+from codeconvoy.workers.resolution.markers import drop_settled, has_conflict, original_of, take_own_side
+from codeconvoy.workers.resolution.restoration import ConcurrentWork, Undoing
+from codeconvoy.workers.tasks.agents.concurrent_work import (
+    BRANCH_TITLE,
+    notices_of,
+    overlaps_of,
+    read_concurrent_work,
+    steps_of,
+    with_overlaps,
+)
+
+Edits = Mapping[str, FileChange]
+
+
+@dataclass(frozen=True, slots=True)
+class Reconciled:
+    """An agent's edits, with the work of others that they lacked."""
+
+    made: Collected
+    writes: Sequence[FileChange]
+    """The files in which `made` differs from the checkout."""
+    restored: Sequence[Undoing]
+    overlaps: Sequence[Overlap]
+    notice: str
+    """The message that explains `restored` to the agent."""
+
+    @property
+    def questions(self) -> list[Undoing]:
+        """The files about which the agent has to decide."""
+        return [one for one in self.restored if one.question]
+
+
+class OthersWork:
+    """Tracks the changes that have landed since an agent began, and the notices that it has had of them."""
+
+    def __init__(self, checkouts: Checkouts, task: Task, checkout: Checkout) -> None:
+        self._checkouts, self._task, self._checkout = checkouts, task, checkout
+        self.began = checkout.snapshot
+        """The oldest snapshot whose files the agent may still hold."""
+        self.known: Mapping[str, bytes] = {}
+        """Even older files that it may hold, from another workspace. Empty for a file that did not exist."""
+        self._notices: set[Notice] = set()
+        self._listed = BRANCH_CHANGE - 1
+        """All changes up to this one were listed for an agent that starts over."""
+        self._restored: list[Overlap] = []
+
+    def start_over(self, began: int) -> None:
+        """Begin again without the edits that were made since a snapshot, knowing what has landed since."""
+        self.began, self._listed = began, self._checkout.snapshot
+
+    def resume(self, stored: StoredResult, draft: Proposed, *, has_landed: bool) -> None:
+        """Continue the work of a draft."""
+        if has_landed and stored.session is None:  # the agent holds nothing of that time
+            return
+        self.began, self._notices = draft.start, set(draft.notices)
+        if stored.session is not None and draft.began != UNKNOWN_START:  # older ones include its own edits
+            self.known = {file.path: file.content for file in stored.session.known}
+        if isinstance(draft.result, Worked) and not has_landed:
+            self._restored = [one for one in draft.result.overlaps if not one.is_undone]
+
+    async def explain_conflicts(self, paths: Collection[str]) -> str:
+        """Return the notice of the changes that conflict with a draft. From now on they may be undone."""
+        if not paths:
+            return ""
+        edits = self._own_side({edit.path: edit for edit in (await self._checkout.collect()).edits}, paths)
+        changes, work = await self._read(edits)
+        found = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=None))
+        undoings = [one._replace(question="") for one in found.undoings]
+        self._notices |= notices_of(undoings)
+        return notice_message(undoings, _purposes(changes), work.contents, is_conflict=True)
+
+    async def reconcile(self, made: Collected) -> Reconciled:
+        """Put back what the agent's edits lack of the work of others. The checkout stays as it is."""
+        collected = {edit.path: edit for edit in made.edits}
+        edits = self._without_settled(collected)
+        changes, work = await self._read(edits)
+        found = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=False))
+        contents = {**work.contents, **found.contents}
+        edits = self._with_files(
+            edits, {path: (one, contents[one.blob] if one else None) for path, one in found.files.items()}
+        )
+        work = replace(work, contents=contents)
+        undone = await asyncio.to_thread(work.restore, _changed(edits), self._guard(changes, is_told=True))
+        self._notices |= notices_of(undone.undoings)  # those that were only listed
+        merged = [one for one in found.undoings if not one.question]
+        return Reconciled(
+            made=replace(
+                made,
+                edits=tuple(edits.values()),
+                reads={path: number for path, number in made.reads.items() if path not in edits},
+            ),
+            writes=[
+                edits.get(path) or self._unedited(path)
+                for path in collected.keys() | edits.keys()
+                if collected.get(path) != edits.get(path)
+            ],
+            restored=found.undoings,
+            overlaps=[
+                *overlaps_of(undone.undoings, changes, is_undone=True),
+                *overlaps_of(merged, changes, is_undone=False),
+            ],
+            notice=notice_message(found.undoings, _purposes(changes), contents),
+        )
+
+    async def reconcile_again(
+        self, earlier: Reconciled, made: Collected, changed: Sequence[FileChange]
+    ) -> Reconciled:
+        """Reconcile edits once more, after a hook has `changed` some files: it may undo work as well."""
+        later = await self.reconcile(made)
+        writes = {one.path: one for one in (*earlier.writes, *changed, *later.writes)}
+        return Reconciled(
+            made=later.made,
+            writes=[*writes.values()],
+            restored=[*earlier.restored, *later.restored],
+            overlaps=[*later.overlaps, *(one for one in earlier.overlaps if not one.is_undone)],
+            notice="\n\n".join(filter(None, (earlier.notice, later.notice and BY_HOOK, later.notice))),
+        )
+
+    async def hand_back(self, reconciled: Reconciled) -> None:
+        """Write the restored files to the checkout, for a turn that begins with the notice."""
+        await asyncio.to_thread(self._checkout.write_edits, reconciled.writes)
+        self._notices |= notices_of(reconciled.restored)
+
+    def record(self, proposed: Proposed, reconciled: Reconciled) -> Proposed:
+        """Add to a proposal or draft where its work began, and how it has met the work of others.
+
+        A draft with open questions is stored together with its notice.
+        """
+        asked = notices_of(reconciled.restored) if reconciled.questions else set()
+        overlaps = (*reconciled.overlaps, *self._restored)
+        return with_overlaps(proposed, self._task, self.began, self._notices | asked, overlaps)
+
+    def _guard(self, changes: Sequence[Change], *, is_told: bool | None) -> Callable[[FileVersion], bool]:
+        """Select the changes of others of which the agent has, or has not, had a notice. None: both."""
+        own = {change.number for change in changes if change.task_id in task_ids(self._task)}
+
+        def selects(version: FileVersion) -> bool:
+            notice = Notice(path=version.path, change=version.change)
+            has_notice = version.change <= self._listed or notice in self._notices
+            return version.change not in own and is_told in (None, has_notice)
+
+        return selects
+
+    async def _read(self, edits: Edits) -> tuple[Sequence[Change], ConcurrentWork]:
+        files, workspace = self._checkouts.files, self._task.workspace
+        changes = await files.workspaces.changes(workspace, self.began, self._checkout.snapshot)
+        contents = {blob_id(content): content for content in self.known.values()}
+        contents |= {one.after.blob: one.content or b"" for one in edits.values() if one.after}
+        steps = [*await self._branch_steps(), *steps_of(changes)]
+        return changes, await read_concurrent_work(files, workspace, steps, _changed(edits), contents)
+
+    async def _branch_steps(self) -> list[HistoryStep]:
+        """Return the difference from the agent's former workspace as one more change."""
+        if not self.known:
+            return []
+        start = (await self._checkouts.snapshots.read(self._task.workspace, self.began)).files
+        changed = []
+        for path, content in self.known.items():
+            after = start.get(path)
+            before = (
+                Entry(blob=blob_id(content), mode=after.mode if after else Mode.FILE) if content else None
+            )
+            if before != after:
+                changed.append(Changed(path, before, after))
+        return [HistoryStep(BRANCH_CHANGE, changed)]
+
+    def _without_settled(self, edits: Edits) -> Edits:
+        """Remove what is left of conflicts that the agent has decided by doing its edit again."""
+        files: dict[str, tuple[Entry | None, bytes | None]] = {}
+        for path, edit in edits.items():
+            if edit.before is None and original_of(path) in edits:
+                files[path] = None, None
+            elif edit.after is not None and has_conflict(edit.content or b""):
+                files[path] = _text(edit.after, drop_settled(edit.content or b""))
+        return self._with_files(edits, files)
+
+    def _own_side(self, edits: Edits, conflicts: Collection[str]) -> Edits:
+        """Return the edits as they would be if the agent decided each conflict in its own favour."""
+        files: dict[str, tuple[Entry | None, bytes | None]] = dict.fromkeys(
+            {*conflicts} - edits.keys(), (None, None)
+        )
+        for path, edit in edits.items():
+            if edit.before is None and (original := original_of(path)):
+                files |= {path: (None, None), original: (edit.after, edit.content)}
+            elif edit.after is not None and path in conflicts:
+                files[path] = _text(edit.after, take_own_side(edit.content or b""))
+        return self._with_files(edits, files)
+
+    def _with_files(self, edits: Edits, files: Mapping[str, tuple[Entry | None, bytes | None]]) -> Edits:
+        tree = self._checkout.tree.files
+        changed = {path: FileChange(path, tree.get(path), *file) for path, file in files.items()}
+        return {path: edit for path, edit in {**edits, **changed}.items() if edit.before != edit.after}
+
+    def _unedited(self, path: str) -> FileChange:
+        entry = self._checkout.tree.files.get(path)
+        return FileChange(path, entry, entry, self._checkout.content_of(path))
+
+
+def _text(entry: Entry, content: bytes) -> tuple[Entry, bytes]:
+    return Entry(blob=blob_id(content), mode=entry.mode), content
+
+
+def _changed(edits: Edits) -> list[Changed]:
+    return [Changed(edit.path, edit.before, edit.after) for edit in edits.values()]
+
+
+def _purposes(changes: Sequence[Change]) -> Mapping[int, str]:
+    return {BRANCH_CHANGE: BRANCH_TITLE} | {change.number: purpose_of(change) for change in changes}
+
+
+def purpose_of(change: Change) -> str:
+    """Return what a change was made for, on one line."""
+    return " ".join((change.message or change.summary or change.role).split())[:MAX_QUOTE_CHARS]

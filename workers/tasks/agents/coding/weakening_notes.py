@@ -1,0 +1,47 @@
+"""Tracks the evidence of weakened tests that files don't show: a failed check, and the agent's reason."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.findings import REASON
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.coding.run import AgentRun
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.weakening import judge_edits_of, reason_in, with_findings
+
+
+@dataclass(slots=True)
+class WeakeningNotes:
+    """Follows a round from turn to turn, and completes its proposal."""
+
+    run: AgentRun
+    has_failed_check: bool = False
+    reason: str = ""
+    is_explained: bool = False
+    """The reason is about the findings, so a later message on another subject does not replace it."""
+
+    def continue_draft(self, draft: Proposed) -> None:
+        """Take over from an earlier round whose edits have not landed."""
+        self.has_failed_check, self.reason = draft.terms.has_failed_check, draft.reason
+        is_asked_now = self.run.task.terms.was_questioned and not draft.terms.was_questioned
+        self.is_explained = bool(draft.weakened and draft.reason) and not is_asked_now
+
+    def end_turn(self, progress: Progress) -> None:
+        """Take the reason from a turn's last message. A plain program's last line counts if it was asked."""
+        is_reply = self.run.task.terms.was_questioned and self.run.program.preset.events is None
+        message = progress.summary or progress.answer or (progress.step if is_reply else "")
+        is_marked = f"{REASON}:" in message
+        if is_marked or not self.is_explained:
+            self.reason, self.is_explained = reason_in(message) or self.reason, is_marked
+
+    async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
+        """Return the proposal of these edits with its findings."""
+        judgement = await asyncio.to_thread(judge_edits_of, self.run.checkout.tree, edits, setup)
+        if self.has_failed_check:
+            proposed = replace(proposed, terms=replace(proposed.terms, has_failed_check=True))
+        return with_findings(proposed, judgement, self.reason)

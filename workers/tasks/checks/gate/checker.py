@@ -1,0 +1,147 @@
+"""Runs a workspace's check on a prefix of a stack, in a sandbox."""
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.job.gate import gate_task
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.sandbox.causes import with_cause
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.sandbox.junit import argument_for
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
+from codeconvoy.workers.tasks.checks.gate.search import CheckRun
+from codeconvoy.workers.tasks.checks.gate.stack import Stack
+from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
+from codeconvoy.workers.tasks.checks.snapshot_commands import (
+    SnapshotCommands,
+    failure_of,
+    failure_of_prepare,
+    output_of,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class CheckRequest:
+    """One run that the gate needs."""
+
+    stack: Stack
+    prefix: int
+    seconds: float
+    """The time limit."""
+    tests: tuple[str, ...] = ()
+    """The tests to run with `recheck`; empty: the whole check."""
+    log: CommandLog | None = None
+    """Receives the whole output."""
+    arguments: tuple[str, ...] = ()
+    """The arguments that select `tests`. Without them, the whole check runs in place of `recheck`."""
+    unedited: tuple[str, ...] = ()
+    """Files that stay as they are on the head, so that old tests run on the new code."""
+
+
+class Checker(Protocol):
+    """Runs checks for the gate."""
+
+    async def run(self, request: CheckRequest) -> CheckRun:
+        """Run the check once. Cancelling this stops it.
+
+        Raises:
+            Unavailable: this worker can't run any check now.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class SandboxChecker(Checker):
+    """Runs each check on a fresh copy of its tree."""
+
+    snapshots: Snapshots
+    preparations: Preparations
+    outputs: CommandOutputs | None = None
+    """Stores a run's whole output with the round of its last proposal, in place of an earlier run's."""
+
+    @override
+    async def run(self, request: CheckRequest) -> CheckRun:
+        if self.outputs is None or not request.prefix or request.unedited:
+            return await self._run(request)
+        head, last = request.stack.head, request.stack.items[request.prefix - 1].entry
+        queued = Queued(task_id=last.task_id, round=last.round, proposal=last.proposal)
+        task = gate_task(head.name, last.job_id, queued)
+        async with self.outputs.recording(task) as log:
+            log.note(f"[gate: snapshot {head.changes} and {request.prefix} queued, ending with this task]")
+            return await self._run(replace(request, log=log))
+
+    async def _run(self, request: CheckRequest) -> CheckRun:
+        head = request.stack.head
+        setup = CheckSetup.of_gate(head.base)
+        command = setup.recheck if request.arguments else setup.check
+        below = await self.snapshots.read(head.name, head.changes)
+        tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
+        commands = SnapshotCommands(self.preparations, setup, request.log or CommandLog())
+        try:
+            ended = await commands.run(command, tree, request.seconds, arguments=request.arguments)
+        except AgentError as error:
+            if error.retryable:
+                raise
+            return CheckRun(CheckOutcome.NOT_STARTED, failure_of_prepare(error), exit_code=-1)
+        output = output_of(ended) or "no output"
+        if ended.failed_service is not None:
+            if not request.prefix:  # a red head would let proposals land unchecked
+                raise ended.failed_service
+            # The gate then tries the head again, and blames a change only if the service works without it.
+            return CheckRun(
+                CheckOutcome.NOT_STARTED, with_cause(output, ended.failed_service.cause), exit_code=-1
+            )
+        if ended.sandbox == "none":
+            raise Unavailable("Sandbox", f"the gate can't run the check: {output}", "See `convoy doctor`")
+        outcome = _outcome(command, ended, output)
+        if outcome is not CheckOutcome.PASSED:
+            output = await asyncio.to_thread(failure_of, ended)
+        run = CheckRun(outcome, output, exit_code=ended.exit_code)
+        if ended.junit is None or not ended.junit.tests:
+            return run
+        files = _paths_from_every_folder(tree) if ended.junit.failed else set()
+        arguments = {str(test): argument_for(test, files) for test in ended.junit.failed}
+        return replace(run, report=ended.junit, arguments=arguments)
+
+
+def _paths_from_every_folder(tree: SnapshotTree) -> set[str]:
+    """Return each file's path from each folder above it: a check may change to any of them."""
+    return {path.split("/", level)[-1] for path in tree.files for level in range(path.count("/") + 1)}
+
+
+def with_prefix(
+    tree: SnapshotTree, stack: Stack, prefix: int, unedited: Collection[str] = ()
+) -> SnapshotTree:
+    """Return the head's tree with the edits of a prefix, except those of some files."""
+
+    def content(blob: str) -> bytes:
+        return stack.blobs[blob] if blob in stack.blobs else tree.contents.read(blob)
+
+    edits = (
+        FileChange(path, tree.files.get(path), after, content(after.blob) if after else None)
+        for path, after in stack.edited(prefix).items()
+        if path not in unedited
+    )
+    return with_edits(tree, edits)
+
+
+def _outcome(command: str, ended: CommandOutcome, output: str) -> CheckOutcome:
+    if ended.timed_out:
+        return CheckOutcome.TIMED_OUT
+    if ended.exit_code == 0:
+        return CheckOutcome.PASSED
+    if ended.junit is not None and ended.junit.failed:  # a test's own output may look like a missing tool
+        return CheckOutcome.FAILED
+    has_started = ended.tests_passed or diagnose_check(command, ended.exit_code, output).has_started
+    return CheckOutcome.FAILED if has_started else CheckOutcome.NOT_STARTED

@@ -1,0 +1,254 @@
+"""The gate's worker. Each step stacks the queue on the head, and searches until it can land or reject.
+
+It decides nothing by itself: the workspace's fold ignores its records if the head or the queue has moved. So
+it may die at any moment, and two of them may serve one workspace.
+"""
+
+import asyncio
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+
+from cachetools import LRUCache
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, GateSettings, HeadChecked
+from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.workspace.gate import after_check
+from codeconvoy.workers.checkouts.snapshots import Snapshots
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.projection.protocol import Records, WorkspaceView
+from codeconvoy.workers.sandbox.causes import NAMED_TESTS, describe_failed, shorten
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
+from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
+from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.gate.search import (
+    BlameFirst,
+    CheckRun,
+    Evidence,
+    LandBatch,
+    RunChecks,
+    judge_head,
+    next_move,
+)
+from codeconvoy.workers.tasks.checks.gate.stack import Stack
+from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue
+from codeconvoy.workers.tasks.run_while import run_while
+
+BATCH_SIZE = 8
+"""The most proposals in a stack, unless more checks than that run at once."""
+MAX_REMEMBERED = 64
+"""Workspaces whose runs a worker remembers."""
+
+
+class Gate:
+    """Serves the gates of the workspaces that are assigned to one runner."""
+
+    def __init__(
+        self,
+        files: FileReader,
+        records: Records,
+        checks: RecordedChecks,
+        width: int = 1,
+        snapshots: Snapshots | None = None,
+    ) -> None:
+        """`width` checks run at once for one workspace. Only with `snapshots` are weakened tests found."""
+        self._snapshots = snapshots
+        self._files, self._records, self._checks, self._width = files, records, checks, width
+        self._workspaces, self._writer = files.workspaces, checks.writer
+        self._memories = LRUCache[str, CheckMemory](MAX_REMEMBERED)
+        """The remembered runs of each workspace's check."""
+
+    async def serve(self, workspace: str, proposal: int) -> None:
+        """Run steps until the proposal at this offset has left the queue.
+
+        Raises:
+            Unavailable: no check can run now.
+        """
+        before = None
+        while True:
+            await self._workspaces.catch_up(workspace)
+            head = await self._workspaces.view(workspace)
+            if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
+                return
+            if before == (now := (head.base, head.changes, head.gate.queue)):
+                raise Unavailable("gate", "its last step had no effect on the queue", "It is retried")
+            before = now
+            await self._step(head)
+
+    async def check_head(
+        self, head: WorkspaceView, change: int, seconds: float, log: CommandLog | None = None
+    ) -> Checked:
+        """Check the head within `seconds`, unless `green` includes `change`."""
+        green, clock = head.gate.green, asyncio.get_running_loop().time
+        if green is not None and green >= change and head.gate.is_green_at(green):
+            if log is not None:
+                log.note(f"[not run again: snapshot {green} has passed the gate]")
+            return Checked(
+                snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
+            )
+        runs: list[CheckRun] = []
+        stack, ends, took = Stack.on(self._workspaces, head), clock() + seconds, 0.0
+        while judge_head(Evidence([runs], is_flaky=head.gate.flaky > 0)) is None and clock() + took < ends:
+            begun = clock()
+            request = CheckRequest(stack, 0, min(_settings(head).seconds, ends - begun), log=log)
+            runs.append(await self._checks.run(request, self._step_id(head), runs))
+            took = clock() - begun
+        last = runs[-1]
+        await self._record_head(head, last.has_passed, last.output)
+        return Checked(
+            snapshot=head.changes,
+            passed=last.has_passed,
+            executed=True,
+            exit_code=last.exit_code,
+            detail=last.output,
+            reason="" if last.has_passed else last.cause,
+        )
+
+    async def record_pass(self, head: WorkspaceView, seconds: float) -> None:
+        """Record that a snapshot has passed a run outside the gate, which took this long."""
+        if head.name not in self._memories:
+            self._memories[head.name] = CheckMemory(head.base, head.changes, slowest_pass=seconds)
+        await self._record_head(head, has_passed=True)
+
+    async def record_failure(self, head: WorkspaceView, output: str) -> None:
+        """Record that a snapshot has failed a run outside the gate."""
+        await self._record_head(head, has_passed=False, output=self._checks.clean(output))
+
+    async def _record_head(self, head: WorkspaceView, has_passed: bool, output: str = "") -> None:
+        """Record that the head is green or red, unless that is known."""
+        if not (head.gate.is_green_at(head.changes) if has_passed else head.gate.red == head.changes):
+            checked = HeadChecked(head=head.changes, passed=has_passed, output="" if has_passed else output)
+            await self._checks.write(head.name, checked)
+
+    async def _step(self, head: WorkspaceView) -> None:
+        stack, conflicting = await stack_queue(self._files, self._records, head, max(BATCH_SIZE, self._width))
+        await self._write(conflicting)
+        if not stack.items:
+            return
+        memory = await self._memory_of(stack)
+        while True:
+            evidence = self._evidence(stack, memory)
+            if (is_green := judge_head(evidence)) is not None:
+                await self._record_head(head, is_green, evidence.whole_runs(0)[-1].output)
+                head = replace(head, gate=after_check(head.gate, head.changes, has_passed=is_green))
+            match next_move(evidence):
+                case LandBatch(size=size, basis=basis):
+                    await self._land(stack, memory, size, basis)
+                    return
+                case BlameFirst() as blame:
+                    await self._reject_first(stack, blame)
+                    memory.reject_first()
+                    return
+                case RunChecks() as move:
+                    if not await self._run_while_current(stack, memory, move):
+                        return
+
+    async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
+        """Land a batch, unless a proposal has to go back first because it weakens tests."""
+        records, is_current = stack.batch(size, basis), partial(self._is_current, stack, size)
+        if self._snapshots is not None:
+            inspection = Inspection(self._snapshots, self._checks, stack, memory, self._step_id(stack.head))
+            records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
+        if await is_current():
+            await self._write(records)
+
+    async def _memory_of(self, stack: Stack) -> CheckMemory:
+        head = stack.head
+        memory = self._memories.pop(head.name, None)
+        if memory is None or memory.base != head.base or memory.head > head.changes:
+            memory = CheckMemory(head.base, head.changes)
+        landed = await self._workspaces.changes(head.name, memory.head, head.changes)
+        if memory.head + len(landed) != head.changes:
+            raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
+        memory.move_to(stack, landed)
+        self._memories[head.name] = memory
+        return memory
+
+    def _evidence(self, stack: Stack, memory: CheckMemory) -> Evidence:
+        gate = stack.head.gate
+        return Evidence(
+            runs=[memory.runs_on(prefix) for prefix in range(len(stack.items) + 1)],
+            width=self._width,
+            is_flaky=gate.flaky > 0,
+            can_recheck=bool(_settings(stack.head).recheck),
+            risky=frozenset(n for n, item in enumerate(stack.items, 1) if item.proposed.needs_check),
+            is_half_landed=gate.turn is not None and gate.turn.head == stack.head.changes,
+            deleted={
+                prefix: [path for path, entry in stack.edited(prefix).items() if entry is None]
+                for prefix in range(1, len(stack.items) + 1)
+            },
+        )
+
+    async def _run_while_current(self, stack: Stack, memory: CheckMemory, move: RunChecks) -> bool:
+        """Run checks side by side. Stop them and return False if their proposals can't land any more."""
+        step, limit = self._step_id(stack.head), _settings(stack.head).seconds
+        clock = asyncio.get_running_loop().time
+        arguments = memory.arguments_for(move.tests)
+        order = memory.moves = memory.moves + 1
+
+        async def run(prefix: int) -> None:
+            seconds, begun = memory.time_limit(prefix, limit), clock()
+            request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments)
+            ended = await self._checks.run(request, step, memory.runs_on(prefix))
+            is_cut_short = ended.outcome is CheckOutcome.TIMED_OUT and seconds < limit
+            memory.add(prefix, replace(ended, is_cut_short=is_cut_short, order=order), clock() - begun)
+
+        async def run_all() -> bool:
+            # If one can't run, the others still end: their results are remembered for the next try.
+            for error in await asyncio.gather(*map(run, move.prefixes), return_exceptions=True):
+                if error is not None:
+                    raise error
+            return True
+
+        size = max(1, *move.prefixes)
+        return bool(await run_while(lambda: self._is_current(stack, size), run_all(), math.inf))
+
+    async def _is_current(self, stack: Stack, size: int) -> bool:
+        """Return whether the first proposals of a stack are still queued, on the same head."""
+        head, now = stack.head, await self._workspaces.view(stack.head.name)
+        if now is None or (now.base, now.changes) != (head.base, head.changes):
+            return False
+        return all(item.entry in now.gate.queue for item in stack.items[:size])
+
+    async def _reject_first(self, stack: Stack, blame: BlameFirst) -> None:
+        head, entry, found = stack.head, stack.items[0].entry, blame.regressions
+        output, cause = blame.run.output, blame.run.cause
+        if lost := sorted(found.lost):
+            output += f"\n\nTests that run only without it: {', '.join(self._checks.test_names(lost))}"
+            cause = shorten(f"{first_names(lost, NAMED_TESTS)} did not run")
+        if tests := sorted(found.failed):
+            output += f"\n\nTests that fail only with it: {', '.join(self._checks.test_names(tests))}"
+            cause = describe_failed(tests)
+        if blame.is_unproven:
+            cause = "it fails without the change too, and its merge lands only with a check that passes"
+        cause = self._checks.clean(cause)
+        failed = CheckFailed(head=head.changes, proposal=entry.proposal, output=output, cause=cause)
+        await self._writer.append(
+            self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)
+        )
+
+    async def _write(self, records: Sequence[ProposalRecord]) -> None:
+        """Write records in this worker's name, and together, so that a batch is seldom interrupted."""
+        own = [
+            self._writer.of_round(one.workspace, one.job_id, one.task_id, one.round, one.payload)
+            for one in records
+        ]
+        for record in own:
+            await self._workspaces.cache_contents(record)
+        if own:
+            await self._writer.append_all(own)
+
+    def _step_id(self, head: WorkspaceView) -> str:
+        return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())
+
+
+def _settings(head: WorkspaceView) -> GateSettings:
+    assert head.base.gate is not None, "the workspace has a gate"
+    return head.base.gate

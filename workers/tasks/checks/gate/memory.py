@@ -1,0 +1,93 @@
+"""Remembers the runs of a workspace's check. If this memory is lost, the runs are repeated.
+
+Runs are kept by tree, so a failed prefix is still known to fail after a part of it has landed.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+import msgspec
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.tasks.checks.gate.search import FLAKY_FAILURES, CheckRun
+from codeconvoy.workers.tasks.checks.gate.stack import Stack
+
+HANG_FACTOR, MIN_HANG_SECONDS = 5, 60.0
+"""A run of several proposals is stopped after this multiple of the slowest pass, but not before this time."""
+
+
+@dataclass(slots=True)
+class CheckMemory:
+    """The runs on the prefixes of one workspace's current stack."""
+
+    base: Base
+    """The workspace's commit and settings. With others, no run counts."""
+    head: int
+    trees: list[int] = field(default_factory=lambda: [0])
+    """A fingerprint of each prefix's tree."""
+    runs: dict[int, list[CheckRun]] = field(default_factory=dict)
+    """The runs on each tree, by its fingerprint."""
+    moves: int = 0
+    """The number of times that runs were started."""
+    slowest_pass: float | None = None
+    """The duration of the slowest whole run that has passed, in seconds."""
+
+    def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
+        """Follow the head through the changes that have landed, and forget trees outside the new stack."""
+        tree = self.trees[0]
+        for change in landed:
+            # A commit may also bring files that no change lists.
+            tree ^= _difference(change.files) ^ (_hash(change.commit) if change.commit else 0)
+        self.head, self.trees = stack.head.changes, [tree]
+        for item in stack.items:
+            self.trees.append(self.trees[-1] ^ _difference(item.changed))
+        self.runs = {one: self.runs.get(one, []) for one in self.trees}
+        # The log also has the results of preflights, of final checks and of other workers.
+        gate, whole = stack.head.gate, [run for run in self.runs[tree] if not run.tests]
+        has_passed = bool(whole) and whole[-1].has_passed
+        if gate.is_green_at(self.head) and not has_passed:
+            self.runs[tree] = [CheckRun(CheckOutcome.PASSED)]
+        elif gate.red == self.head and has_passed:
+            self.runs[tree] = []
+
+    def runs_on(self, prefix: int) -> list[CheckRun]:
+        """Return the runs on a prefix of the stack."""
+        return self.runs[self.trees[prefix]]
+
+    def arguments_for(self, tests: Iterable[str]) -> tuple[str, ...]:
+        """Return the arguments of `recheck` for tests that have failed; empty if one can't be named."""
+        known = dict(pair for runs in self.runs.values() for run in runs for pair in run.arguments.items())
+        arguments = sorted({known.get(test, "") for test in tests})
+        return tuple(arguments) if all(arguments) else ()
+
+    def add(self, prefix: int, run: CheckRun, seconds: float) -> None:
+        """Remember a run."""
+        self.runs_on(prefix).append(run)
+        if run.has_passed and not run.tests:
+            self.slowest_pass = max(seconds, self.slowest_pass or 0.0)
+
+    def reject_first(self) -> None:
+        """Note that the first proposal is sent back. If it comes again unchanged, it gets new runs."""
+        self.runs = {self.trees[0]: [run for run in self.runs_on(0) if not run.tests][-FLAKY_FAILURES:]}
+
+    def time_limit(self, prefix: int, seconds: float) -> float:
+        """Return the time limit of a run. Only the last run of a search waits all `seconds`."""
+        if prefix <= 1 or self.slowest_pass is None:
+            return seconds
+        return min(seconds, max(MIN_HANG_SECONDS, HANG_FACTOR * self.slowest_pass))
+
+
+def _difference(files: Iterable[Changed]) -> int:
+    """Return the XOR of two trees' fingerprints, each of which is the XOR of its files' hashes."""
+    difference = 0
+    for path, before, after in files:
+        difference ^= _hash(path, before) ^ _hash(path, after)
+    return difference
+
+
+def _hash(*parts: object) -> int:
+    return int(ids.sha256(msgspec.json.encode(parts)), 16)

@@ -1,0 +1,84 @@
+"""Runs checks, and records their start and end on `proposals`, without secrets."""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
+from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, GateRecord
+from codeconvoy.workers.engine.handler import AWAY
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.tasks.checks.gate.checker import Checker, CheckRequest
+from codeconvoy.workers.tasks.checks.gate.search import CheckRun, latest_failures
+from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+from codeconvoy.workers.tasks.redact_results import clean_text
+
+MAX_NAMED_TESTS = 20
+WRITE_SECONDS = 3.0
+"""The time for recording the end of a run: its worker may be shutting down."""
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedChecks:
+    """A checker whose runs every reader of the log can follow."""
+
+    checker: Checker
+    writer: ProposalWriter
+    redact: Redact = PATTERN_REDACTOR
+
+    async def run(self, request: CheckRequest, step: str, earlier: Sequence[CheckRun]) -> CheckRun:
+        """Run the check once. `earlier` are the runs on the same tree."""
+        head, clock = request.stack.head, asyncio.get_running_loop().time
+        begun = CheckBegun(
+            run_id=ids.derived("run", step, request.prefix, len(earlier)),
+            head=head.changes,
+            tasks=tuple(item.entry.task_id for item in request.stack.items[: request.prefix]),
+            is_recheck=bool(request.tests or request.unedited),
+            step=step,
+        )
+        started, run = clock(), CheckRun(CheckOutcome.CANCELLED)
+        try:
+            await self.write(head.name, begun)
+            run = await self.checker.run(request)
+            run = replace(run, output=self.clean(run.output), tests=request.tests)
+            return run
+        finally:
+            try:
+                async with asyncio.timeout(WRITE_SECONDS):
+                    await self.write(head.name, self._ended(begun, run, earlier, clock() - started))
+            except (*AWAY, TimeoutError) as error:  # the run's result still counts
+                logger.warning("the end of a check of workspace %s was not recorded: %r", head.name, error)
+
+    async def write(self, workspace: str, record: GateRecord) -> None:
+        """Write a record about a workspace's gate."""
+        await self.writer.append(self.writer.ownerless(workspace, "", record))
+
+    def clean(self, output: str) -> str:
+        """Return the output of a check, fit for a record."""
+        return clean_text(without_colours(output), self.redact)
+
+    def test_names(self, tests: Sequence[str]) -> tuple[str, ...]:
+        """Return the first names of tests, fit for a record."""
+        return tuple(clean_text(test, self.redact, MAX_CAUSE_CHARS) for test in tests[:MAX_NAMED_TESTS])
+
+    def _ended(
+        self, begun: CheckBegun, run: CheckRun, earlier: Sequence[CheckRun], seconds: float
+    ) -> CheckEnded:
+        failures = latest_failures([one for one in earlier if not (one.tests or one.is_cut_short)])
+        is_flaky = run.has_passed and not run.tests and bool(failures)
+        shown = failures[-1] if is_flaky else run
+        return CheckEnded(
+            run_id=begun.run_id,
+            head=begun.head,
+            tasks=begun.tasks,
+            is_recheck=begun.is_recheck,
+            outcome=run.outcome,
+            seconds=seconds,
+            is_flaky=is_flaky,
+            output="" if shown.has_passed else last_lines(shown.output, MAX_REASON_CHARS),
+            failed_tests=self.test_names(sorted(shown.failed_tests)),
+        )

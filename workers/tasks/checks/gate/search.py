@@ -1,0 +1,235 @@
+"""Decides the gate's next move from the runs of the check so far. Pure, and no part of any log.
+
+Queued proposals are stacked on the head. Prefix n is the head with the first n of them, so prefix 0 is the
+head. The whole stack is checked first. If it fails, shorter prefixes are checked, until one can land or the
+first proposal fails alone.
+
+Blame needs evidence: the same failure before and after a run of the head that lacks it. Neither one flaky run
+nor one outage, however long, can cause all three.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+
+from codeconvoy.schemas.gate_records import Basis, CheckOutcome
+from codeconvoy.workers.sandbox.junit import JunitReport
+from codeconvoy.workers.tasks.checks.gate.regressions import Regressions, find_regressions
+
+FAILURES, FLAKY_FAILURES = 2, 4
+"""Failed runs before a head is red or a proposal is blamed: normally, and once the check has been flaky."""
+MAX_RECHECKED = 50
+"""Failed tests with which the culprit is searched."""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckRun:
+    """The result of one run of the check."""
+
+    outcome: CheckOutcome
+    output: str = ""
+    """The end of the output. If the run has failed, the last line is the cause."""
+    report: JunitReport | None = None
+    """None: there is no report, or it lists no test."""
+    tests: tuple[str, ...] = ()
+    """The tests to which the run was limited; empty: it was the whole check."""
+    exit_code: int = 0
+    is_cut_short: bool = False
+    """The run was stopped before the gate's time limit, because it took far longer than those that pass."""
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    """The argument of `recheck` for each failed test; empty if the test can't be named."""
+    order: int = 0
+    """A run with a higher number has begun after this one had ended."""
+
+    @property
+    def failed_tests(self) -> frozenset[str]:
+        """The names of the failures in the run's report."""
+        return frozenset(map(str, self.report.failed if self.report else ()))
+
+    @property
+    def cause(self) -> str:
+        """The line that explains a failed run."""
+        return self.output.rpartition("\n")[2]
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether the run has passed."""
+        return self.outcome is CheckOutcome.PASSED
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """All that the search knows of a stack."""
+
+    runs: Sequence[Sequence[CheckRun]]
+    """The runs on each prefix, from the head to the whole stack."""
+    width: int = 1
+    """The number of runs that may start together."""
+    is_flaky: bool = False
+    """The check has passed and failed on one tree before."""
+    can_recheck: bool = False
+    risky: frozenset[int] = frozenset()
+    """The positions, from 1, of the proposals that must never land unchecked."""
+    is_half_landed: bool = False
+    """The head is inside a batch, so it may be red only because the rest of that batch is missing."""
+    deleted: Mapping[int, Collection[str]] = field(default_factory=dict)
+    """The paths that each prefix deletes."""
+
+    @property
+    def size(self) -> int:
+        """The number of stacked proposals."""
+        return len(self.runs) - 1
+
+    def whole_runs(self, prefix: int) -> list[CheckRun]:
+        """Return the runs of the whole check. The head and a single proposal get the full time limit."""
+        return [run for run in self.runs[prefix] if not (run.tests or (run.is_cut_short and prefix <= 1))]
+
+    def regressions(self, prefix: int, run: CheckRun) -> Regressions:
+        """Return the tests that are worse in a run on a prefix than on the head."""
+        if run.report is None:
+            return Regressions()
+        head = [one.report for one in latest_failures(self.whole_runs(0)) if one.report]
+        return find_regressions(head, run.report, self.deleted.get(prefix, ()), is_alone=prefix == 1)
+
+
+@dataclass(frozen=True, slots=True)
+class RunChecks:
+    """Check these prefixes side by side."""
+
+    prefixes: tuple[int, ...]
+    tests: tuple[str, ...] = ()
+    """The tests to run; empty: the whole check."""
+
+
+@dataclass(frozen=True, slots=True)
+class LandBatch:
+    """Land a prefix."""
+
+    size: int
+    basis: Basis = Basis.PASSED
+
+
+@dataclass(frozen=True, slots=True)
+class BlameFirst:
+    """Send the first proposal back."""
+
+    run: CheckRun
+    regressions: Regressions = field(default_factory=Regressions)
+    is_unproven: bool = False
+    """The proposal is not at fault, but it must not land unchecked, and the head is red."""
+
+
+def latest_failures(runs: Sequence[CheckRun]) -> list[CheckRun]:
+    """Return the runs since the last pass."""
+    return list(takewhile(lambda run: not run.has_passed, reversed(runs)))[::-1]
+
+
+def judge_head(evidence: Evidence) -> bool | None:
+    """Return whether the head is green; None if that takes another run. A pass overrules earlier failures."""
+    runs = evidence.whole_runs(0)
+    if runs and runs[-1].has_passed:
+        return True
+    return (
+        False if len(latest_failures(runs)) >= (FLAKY_FAILURES if evidence.is_flaky else FAILURES) else None
+    )
+
+
+def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
+    """Return what to do with a stack of at least one proposal."""
+    runs = [(prefix, run) for prefix in range(1, evidence.size + 1) for run in evidence.whole_runs(prefix)]
+    if not runs:
+        return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))
+    if passed := [prefix for prefix, run in runs if run.has_passed]:
+        return LandBatch(passed[-1])
+    is_green, head = judge_head(evidence), evidence.whole_runs(0)
+    if is_green:
+        return _find_culprit(evidence, runs[0][0])
+    # The head may have been red only during an outage.
+    if is_green is None or head[-1].order < min(run.order for _, run in runs):
+        return RunChecks((0,))
+    if not head[-1].failed_tests:
+        return RunChecks((0,)) if head[-2].failed_tests else _on_red_head(evidence)
+    if no_worse := [prefix for prefix, run in runs if _is_no_worse(evidence, prefix, run)]:
+        return LandBatch(no_worse[-1], Basis.NO_NEW_FAILURES)
+    return _find_culprit(evidence, runs[0][0])
+
+
+def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
+    """Return whether the red head explains a failed run."""
+    if (
+        run.outcome is not CheckOutcome.FAILED
+        or run.report is None
+        or evidence.regressions(prefix, run).names
+    ):
+        return False
+    # If all tests pass, a later step of the check fails, which the head may never have reached.
+    on_head = (one.report.tests for one in latest_failures(evidence.whole_runs(0)) if one.report)
+    return bool(run.report.failed) or (prefix == 1 and run.report.tests >= max(on_head))
+
+
+def _on_red_head(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
+    """Let proposals land, since it may take several of them to mend the head."""
+    untried = [prefix for prefix in range(1, evidence.size + 1) if not evidence.whole_runs(prefix)]
+    if evidence.is_half_landed and untried:
+        return RunChecks(tuple(untried[: evidence.width]))
+    if size := min(evidence.risky, default=evidence.size + 1) - 1:
+        return LandBatch(size, Basis.UNCHECKED)
+    return RunChecks((1,)) if 1 in untried else BlameFirst(evidence.whole_runs(1)[-1], is_unproven=True)
+
+
+def _find_culprit(evidence: Evidence, failing: int) -> RunChecks | BlameFirst:
+    """Narrow down the shortest prefix that has failed."""
+    if failing == 1:
+        return _prove(evidence)
+    tests = tuple(sorted(evidence.regressions(failing, evidence.whole_runs(failing)[-1]).failed))
+    by_tests = _recheck(evidence, failing, tests[:MAX_RECHECKED]) if evidence.can_recheck and tests else None
+    return by_tests or RunChecks(_spread(0, failing, evidence.width))
+
+
+def _recheck(evidence: Evidence, failing: int, tests: tuple[str, ...]) -> RunChecks | BlameFirst | None:
+    """Search with the failed tests alone. Return None if they fail on the head when they are run alone."""
+    runs = {n: run for n in range(failing) for run in evidence.runs[n] if run.tests == tests}
+    # Only the report counts: the command also fails on a prefix that doesn't have such a test yet.
+    first_bad = min((n for n, run in runs.items() if run.failed_tests.intersection(tests)), default=failing)
+    last_good = max((n for n in runs if n < first_bad), default=-1)
+    if first_bad == 0:
+        return None
+    if first_bad - last_good > 1:
+        return RunChecks(_spread(last_good, first_bad, evidence.width), tests)
+    if last_good > 0:
+        is_conclusive = runs[last_good].report is not None
+        return RunChecks((last_good,)) if is_conclusive or first_bad < failing else None
+    # Only a whole report can be compared with that of a red head.
+    return _prove(evidence, tests if judge_head(evidence) and not evidence.is_flaky else ())
+
+
+def _prove(evidence: Evidence, tests: tuple[str, ...] = ()) -> RunChecks | BlameFirst:
+    """Blame the first proposal, or ask for the run that the evidence lacks. `tests` may suffice for it."""
+    head, alone = evidence.whole_runs(0)[-1], evidence.whole_runs(1)
+    before = [
+        (prefix, evidence.regressions(prefix, run).names)
+        for prefix in range(1, evidence.size + 1)
+        for run in evidence.runs[prefix]
+        if not run.tests and run.order < head.order
+    ]
+    failures = [run for run in evidence.runs[1] if run.tests == tests] if tests else alone
+    if not before:
+        return RunChecks((0,))
+    if not failures or failures[-1].order <= head.order:
+        return RunChecks((1,), tests)
+    found = evidence.regressions(1, failures[-1])
+    # Without names, the failure of a longer prefix is no proof: that may have its own culprit. A change that
+    # always fails, each time in another test, is at fault all the same.
+    is_steady = len(alone) >= FLAKY_FAILURES
+    if not any(
+        found.names & names or (prefix == 1 and (is_steady or not (found.names and names)))
+        for prefix, names in before
+    ):
+        return RunChecks((1,) if tests else (0,))
+    return BlameFirst(failures[-1], found) if is_steady or not evidence.is_flaky else RunChecks((1,))
+
+
+def _spread(low: int, high: int, count: int) -> tuple[int, ...]:
+    """Return at most `count` evenly spaced numbers between `low` and `high`, without these two."""
+    count = min(count, high - low - 1)
+    return tuple(low + (high - low) * part // (count + 1) for part in range(1, count + 1))

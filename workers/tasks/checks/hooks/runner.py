@@ -1,0 +1,196 @@
+"""Runs a job's hooks in a fresh checkout, as `git commit` would run them on a staged change."""
+
+import asyncio
+import os
+import posixpath
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.excerpts import last_lines, without_colours
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.sandbox.causes import find_cause, shorten
+from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.sandbox.services import SandboxServices
+from codeconvoy.workers.tasks.checks.hooks.managers import (
+    CONFIGURATION,
+    FAILED_HOOK,
+    MISSING_TOOL,
+    manager_of,
+)
+from codeconvoy.workers.tasks.checks.snapshot_commands import OUTPUT_CHARS, SnapshotCommands, limits_on
+
+MAX_SAMPLES = 30
+"""Files on which the hooks are tried before a job."""
+_EDITS = ".convoy-hook-edits"
+"""A folder in the home, for git's raw diff of the hooks' edits and for their blobs."""
+_LISTED = re.compile(rb":\d+ (\d+) [0-9a-f]+ ([0-9a-f]+) \w\0([^\0]+)\0")
+_MODES = {b"100644": Mode.FILE, b"100755": Mode.EXECUTABLE, b"120000": Mode.SYMLINK}
+_SCRIPT = f"""\
+hook=$1 before=$2 after=$(git rev-parse HEAD) || exit
+for folder in "$PWD" "$PWD/$3"; do PATH="$folder/node_modules/.bin:$folder/.venv/bin:$PATH"; done
+git checkout -q -f -B convoy/hooks && git reset -q --soft "$before" || exit
+for pass in 1 2 3; do
+  staged=$(git write-tree)
+  sh -c "$hook"; status=$?
+  [ $status = 0 ] && break
+  git add -u
+  [ "$(git write-tree)" = "$staged" ] && break
+done
+git diff --cached --name-only --no-renames -z "$before" | git update-index -z --remove --stdin
+mkdir -p ~/{_EDITS} && git diff-index --cached -z "$after" >~/{_EDITS}/list || exit
+git diff-index --cached --diff-filter=d "$after" | while read -r _ _ _ blob _; do
+  git cat-file blob "$blob" >~/{_EDITS}/"$blob"
+done
+exit $status
+"""
+"""Stages the change on a branch that no hook forbids. If a hook fails after it has fixed files, they are
+staged and it runs again, as a person would do. At the end the staged files that hooks have edited are listed.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class HookResult:
+    """The result of running the hooks on a change."""
+
+    refusal: str = ""
+    """The hooks' output, if they refuse the change."""
+    obstacle: str = ""
+    """Why they can't judge any change, in one line."""
+    edits: Sequence[FileChange] = ()
+    """The files that they have changed, as edits of the tree before the change."""
+
+    @property
+    def cause(self) -> str:
+        """The refusal in one line."""
+        failed = FAILED_HOOK.findall(self.refusal)
+        return shorten(f"{failed[-1]} failed") if failed else find_cause(self.refusal)
+
+
+@dataclass(frozen=True, slots=True)
+class HookRunner:
+    """The hooks of one job."""
+
+    hooks: str
+    """The job's `hooks`."""
+    commands: SnapshotCommands
+    seconds: float
+    """The time limit of one run."""
+
+    async def run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+        """Run the hooks on the change between two trees. Only what the change causes is a refusal.
+
+        Raises:
+            Unavailable: there is no sandbox.
+        """
+        changed = after.files.since(before.files)
+        return await self._judge(before, after, before, any(map(CONFIGURATION.search, changed)))
+
+    async def describe(self, tree: SnapshotTree) -> str:
+        """Try the hooks on one file of each type, and return a line for the user on whether they run."""
+        before = tree.changed(dict.fromkeys(_samples(tree.committed.keys() & tree.files.keys())))
+        if obstacle := (await self._judge(before, tree, tree, may_be_broken=False)).obstacle:
+            return f"Warning: {self.warning(obstacle)}"
+        return f"Hooks: {self.hooks!r} runs on each agent's changed files"
+
+    def warning(self, obstacle: str) -> str:
+        """Return the sentence for hooks that can't run."""
+        return f"the hooks can't run, so changes land without {self.hooks!r}: {obstacle}"
+
+    async def _judge(
+        self, before: SnapshotTree, after: SnapshotTree, unchanged: SnapshotTree, may_be_broken: bool
+    ) -> HookResult:
+        """Run the hooks. If the change edits them (`may_be_broken`), a missing tool may be its fault."""
+        result = await self._run(before, after)
+        if not result.refusal:
+            return result
+        missing = next(filter(MISSING_TOOL.search, result.refusal.splitlines()), "")
+        if missing and not may_be_broken:
+            return HookResult(obstacle=shorten(missing))
+        self.commands.log.note("[the hooks run again, without any change]")
+        empty = await self._run(unchanged, unchanged)
+        if empty.refusal:
+            return HookResult(obstacle=f"they fail without any change: {empty.cause}")
+        return empty if empty.obstacle else result
+
+    async def _run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
+        commands, manager = self.commands, manager_of(self.hooks)
+        setup = commands.setup
+        try:
+            prepared = await commands.prepare(after)
+            tools = await commands.with_setup(prepare=manager.install, directory="").prepare(after)
+        except AgentError as error:
+            if error.retryable:
+                raise
+            return HookResult(
+                refusal=error.reason.replace(f"{manager.install!r} has", "their installation has")
+            )
+        limits = limits_on(after, self.seconds)
+        for result in filter(None, (prepared, tools)):
+            limits = result.add_room(limits)
+        async with await open_sandbox(limits, commands.preparations.policy.for_project(after.clone)) as place:
+            await fill_sandbox(after, prepared, place)
+            if tools is not None:
+                await tools.install(place)
+            servers = SandboxServices(
+                place, setup.services, commands.log, directory=setup.directory, read_only=after.shared
+            )
+            try:
+                await servers.start()
+                base = await asyncio.to_thread(before.commit)
+                session = await place.start(
+                    ["/bin/sh", "-c", _SCRIPT, "sh", manager.command, base, setup.directory],
+                    read_only=after.shared,
+                    stderr=asyncio.subprocess.STDOUT,
+                )
+                status, tail = await commands.log.record(self.hooks, session, limits.output_bytes)
+                if status != 0:
+                    await servers.verify()
+            except ServiceFailed as failed:
+                return HookResult(obstacle=failed.cause)
+            output = last_lines(without_colours(tail.decode(errors="replace")).strip(), OUTPUT_CHARS)
+            if session.timed_out:
+                output += f"\nstopped after {self.seconds:.0f} s"
+            refusal = (output or f"exit status {status}") if status else ""
+            return HookResult(refusal, edits=await place.in_thread(_read_edits, place, before))
+
+
+async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:
+    """Add a line on the job's hooks to the result of a preflight, unless that stops the job."""
+    if not (runner.hooks and preflight.executed):
+        return preflight
+    return msgspec.structs.replace(preflight, reason=f"{preflight.reason}\n{await runner.describe(tree)}")
+
+
+def _read_edits(place: Sandbox, tree: SnapshotTree) -> list[FileChange]:
+    """Read the files that the script has listed, as edits of a tree."""
+    edits, room = [], MAX_PROPOSAL_BYTES
+    with Directory(place.home) as home:
+        for mode, blob, name in _LISTED.findall(home.read(f"{_EDITS}/list", MAX_PROPOSAL_BYTES) or b""):
+            path, entry, content = os.fsdecode(name), None, None
+            if mode in _MODES:
+                content = home.read(f"{_EDITS}/{blob.decode()}", room + 1)
+                if content is None or (room := room - len(content)) < 0:
+                    raise AgentError(f"the hooks' edits are over {MAX_PROPOSAL_BYTES:,} bytes, or unreadable")
+                entry = Entry(blob=blob_id(content), mode=_MODES[mode])
+            if not tree.obstacle(path):
+                edits.append(FileChange(path, tree.files.get(path), entry, content))
+    return edits
+
+
+def _samples(paths: Collection[str]) -> list[str]:
+    """Return one file for each of the most frequent extensions: most hooks run only for some types."""
+    by_type: dict[str, list[str]] = {}
+    for path in sorted(paths):
+        by_type.setdefault(posixpath.splitext(path)[1] or posixpath.basename(path), []).append(path)
+    return [same[-1] for same in sorted(by_type.values(), key=len, reverse=True)[:MAX_SAMPLES]]

@@ -1,0 +1,119 @@
+"""Tries a job's `prepare` and check on the files that the job begins with."""
+
+import asyncio
+import os
+import posixpath
+from functools import partial
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.paths import is_normal
+from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
+from codeconvoy.workers.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
+    declared_packages,
+    diagnose_check,
+    remedy_for_prepare,
+)
+from codeconvoy.workers.tasks.checks.preflight.ignored_files import name_ignored_files
+from codeconvoy.workers.tasks.checks.preflight.missing_environment import find_lack
+from codeconvoy.workers.tasks.checks.snapshot_commands import (
+    SnapshotCommands,
+    cause_of,
+    failure_of,
+    failure_of_prepare,
+    output_of,
+)
+
+CHECK_SECONDS = 180.0
+"""A check that runs this long has shown that it starts, and agents don't wait for its end."""
+REPORT_REMEDY = "Make the check write JUnit XML there, or correct or remove check_report"
+
+
+def check_directory(tree: SnapshotTree, directory: str) -> None:
+    """Check that a snapshot has the folder in which a job's commands start.
+
+    Raises:
+        BadInput: it has not.
+    """
+    if directory and not any(path.startswith(f"{directory}/") for path in tree.files):
+        raise BadInput("directory", f"there is no folder {directory!r}", "Name a folder with committed files")
+
+
+async def run_preflight(
+    commands: SnapshotCommands, tree: SnapshotTree, seconds: float = CHECK_SECONDS
+) -> Checked:
+    """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
+
+    Raises:
+        AgentError: `prepare` could not run now, and may be retried.
+        BadInput: the folder in which they start does not exist.
+    """
+    setup = commands.setup
+    check_directory(tree, setup.directory)
+    missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
+    try:
+        outcome = await commands.run(setup.check or "true", tree, seconds)
+    except AgentError as error:
+        if error.retryable:
+            raise
+        remedy = missing + remedy_for_prepare(setup.prepare, error.reason)
+        output, _, cause = failure_of_prepare(error).rpartition("\n\n")
+        reason = f"{cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
+        return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
+    found = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)
+    remedy = missing + found.remedy if found.is_red else found.remedy
+    # Even a check that passes may have used another tool or mirror than the user's shell.
+    warnings = "".join(f"\nWarning: {one}" for one in commands.preparations.policy.toolchains.problems)
+    checked = replace(found, reason=found.reason + warnings, remedy=remedy)
+    return await name_ignored_files(checked, outcome, commands, tree, seconds)
+
+
+def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
+    output, code = output_of(outcome), outcome.exit_code
+    checked = partial(Checked, passed=code == 0, exit_code=code, detail=output)
+    if outcome.failed_service is not None:
+        return checked(executed=False, reason=output, remedy=outcome.failed_service.remedy)
+    if outcome.sandbox == "none":
+        return checked(executed=False, reason=f"there is no sandbox: {output}", remedy="See `convoy doctor`")
+    if code == 0:
+        return checked(executed=True, reason="the check passes" if setup.check else "prepare succeeds")
+    if outcome.timed_out:
+        reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
+        return checked(executed=True, reason=reason)
+    problem = outcome.junit.problem if outcome.junit else ""
+    if outcome.is_overruled and problem:
+        return checked(executed=False, reason=f"the check passes, but {problem}", remedy=REPORT_REMEDY)
+    red = partial(checked, is_red=True, detail=failure_of(outcome))
+    packages = declared_packages(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+    found = diagnose_check(setup.check, code, output, packages, is_prepared=bool(setup.prepare))
+    if not (found.has_started or outcome.tests_passed):
+        reason = f"the check can't start (exit status {code}): {found.cause}"
+        remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
+        return red(executed=False, reason=reason, remedy=remedy)
+    if lack := find_lack(outcome.excerpt, partial(_is_ignored_file, tree, setup.directory)):
+        reason = f"the check needs {lack.thing}, which the sandbox lacks: {lack.line}"
+        return red(executed=False, reason=reason, remedy=lack.remedy)
+    reason = f"the check fails before any change (exit status {code}): {cause_of(outcome)}"
+    if outcome.junit is not None and outcome.junit.failed:
+        return red(executed=True, reason=reason, remedy=found.remedy)
+    why = problem or ("its report lists no failed test" if outcome.junit else "it has no check_report")
+    reason += f"\nWarning: nothing is checked until it passes: {why}, so any change lands"
+    remedy = ". ".join(filter(None, (found.remedy, problem and REPORT_REMEDY)))
+    return red(executed=True, checks_nothing=True, reason=reason, remedy=remedy)
+
+
+def _is_ignored_file(tree: SnapshotTree, directory: str, printed: str) -> bool:
+    """Return whether a path that a check has printed is a file of the user's clone that git ignores."""
+    if not tree.clone:
+        return False
+    _, is_absolute, inside = printed.partition(f"/{CHECKOUT}/")
+    path = posixpath.normpath(inside if is_absolute else posixpath.join(directory, printed))
+    path = path.removeprefix(f"{tree.clone}/")
+    if not is_normal(path) or path in tree.files or not os.path.isfile(os.path.join(tree.clone, path)):
+        return False
+    return tree.repositories.source.repo.path_is_ignored(path)

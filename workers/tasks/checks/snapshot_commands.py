@@ -1,0 +1,174 @@
+"""Runs tests and checks on fresh copies of snapshots, with the dependencies that their job installs."""
+
+import math
+import os
+import posixpath
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, Self
+
+from codeconvoy.schemas.errors import AgentError, Unavailable
+from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.workers.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.checkouts.preparation import Preparations
+from codeconvoy.workers.checkouts.prepared import Prepared
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.sandbox.causes import find_cause, shorten, with_cause
+from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.sandbox.command_run import CommandOutcome, not_executed, run
+from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
+from codeconvoy.workers.sandbox.sandbox import Stdio
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+
+OUTPUT_CHARS = 8_000
+"""The length of the end of a command's output that is kept."""
+_PATHS_SHOWN = 3
+_ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotCommands:
+    """Runs each command in a sandbox of its own, without a network."""
+
+    preparations: Preparations
+    setup: CheckSetup = field(default_factory=CheckSetup)
+    log: CommandLog = field(default_factory=CommandLog)
+    """Receives the whole output of `prepare` and the commands."""
+
+    def with_setup(self, **changes: Any) -> Self:
+        """Return a copy in which some fields of the setup are replaced."""
+        return replace(self, setup=replace(self.setup, **changes))
+
+    async def prepare(self, tree: SnapshotTree) -> Prepared | None:
+        """Run `prepare` on a snapshot, unless its result can be reused. Return None if there is no `prepare`.
+
+        Raises:
+            AgentError: the command has failed.
+        """
+        setup = self.setup
+        if not setup.prepare:
+            return None
+        return await self.preparations.get(setup.prepare, tree, directory=setup.directory, log=self.log)
+
+    async def run(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        seconds: float,
+        *,
+        tests: bool = False,
+        stdio: Stdio | None = None,
+        arguments: Sequence[str] = (),
+    ) -> CommandOutcome:
+        """Run a line of /bin/sh on a prepared snapshot, beside the services, and read the test report.
+
+        Args:
+            seconds: the time limit of the command, without `prepare`.
+            tests: see `command_run.run`.
+            stdio: connects the command to the user of `convoy shell`.
+            arguments: the command's `"$@"`. They are appended if it does not use them.
+
+        Raises:
+            AgentError: `prepare` has failed.
+        """
+        ending = "was interrupted"
+        with self.log.section(lambda: f"{_describe_files(tree)}: {ending}") as log:
+            try:
+                outcome = await replace(self, log=log)._run(command, tree, seconds, tests, stdio, arguments)
+            except AgentError:
+                ending = "prepare failed"
+                raise
+            ending = _describe_ending(outcome)
+            return outcome
+
+    async def _run(
+        self,
+        command: str,
+        tree: SnapshotTree,
+        seconds: float,
+        tests: bool,
+        stdio: Stdio | None,
+        arguments: Sequence[str],
+    ) -> CommandOutcome:
+        try:
+            prepared = await self.prepare(tree)
+        except Unavailable as why:
+            return not_executed(why)
+        setup, report = self.setup, self.setup.check_report
+        warm = await self.preparations.warm_start(setup.prepare, tree, prepared, directory=setup.directory)
+        warm.describe(self.log)
+        prepared = warm.files
+        limits = limits_on(tree, seconds)
+        return await run(
+            _with_arguments(command, arguments) if arguments else command,
+            None,
+            prepared.add_room(limits) if prepared else limits,
+            read_only=tree.shared,
+            install=partial(fill_sandbox, tree, prepared),
+            collect=None if stdio or arguments else partial(warm.keep, command),
+            policy=self.preparations.policy.for_project(tree.clone),
+            tests=tests,
+            directory=setup.directory,
+            log=self.log if stdio is None else None,
+            stdio=stdio,
+            junit=posixpath.normpath(posixpath.join(setup.directory, report)) if report else "",
+            services=setup.services,
+        )
+
+
+def _describe_files(tree: SnapshotTree) -> str:
+    snapshot = f"snapshot {tree.number}" if tree.number else "the base commit"
+    paths = first_names([shorten(path) for path in sorted(tree.edited)], _PATHS_SHOWN)
+    return f"{snapshot} with edits of {paths}" if paths else f"{snapshot} without edits"
+
+
+def _describe_ending(outcome: CommandOutcome) -> str:
+    if outcome.sandbox == "none":
+        return "could not run"
+    if outcome.timed_out:
+        return "timed out"
+    return f"failed with exit status {outcome.exit_code}" if outcome.exit_code else "passed"
+
+
+def _with_arguments(command: str, arguments: Sequence[str]) -> list[str]:
+    """Return a shell's argv. The arguments are never part of the text that it parses."""
+    line = command if _ALL_ARGUMENTS.search(command) else f'{command.rstrip()} "$@"'
+    return ["/bin/sh", "-c", line, "sh", *arguments]
+
+
+def limits_on(tree: SnapshotTree, seconds: float) -> Limits:
+    """Return the limits of a command that runs on a copy of these files."""
+    return replace(
+        FOR_CHECKOUTS,
+        wall_seconds=seconds,
+        cpu_seconds=math.ceil(seconds) * (os.cpu_count() or 1),  # one process may use all of them
+        # The limits are for the files that the command writes, so the checkout is added.
+        disk_bytes=FOR_CHECKOUTS.disk_bytes + tree.size,
+        files=FOR_CHECKOUTS.files + 2 * len(tree.files),
+    )
+
+
+def output_of(outcome: CommandOutcome) -> str:
+    """Return the end of a command's output, without blank lines around it: many views show one line."""
+    return last_lines(outcome.output_tail.decode("utf-8", "replace").strip(), OUTPUT_CHARS)
+
+
+def cause_of(outcome: CommandOutcome) -> str:
+    """Explain a failed command in one line."""
+    failed = sorted(map(str, outcome.junit.failed)) if outcome.junit else []
+    if not failed and (outcome.timed_out or not outcome.excerpt):  # the last line is codeconvoy's own
+        return shorten(output_of(outcome).rpartition("\n")[2]) or f"exit status {outcome.exit_code}"
+    return find_cause(outcome.excerpt, failed)
+
+
+def failure_of(outcome: CommandOutcome) -> str:
+    """Return the end of a failed command's output, with its cause as the last line."""
+    return with_cause(output_of(outcome), cause_of(outcome))
+
+
+def failure_of_prepare(error: AgentError) -> str:
+    """Return the output of a failed `prepare`, with its cause as the last line."""
+    output = re.split(r" has ended with status \d+: ", error.reason, maxsplit=1)[-1]
+    return with_cause(error.reason, f"prepare failed: {find_cause(output.strip() or error.reason)}")

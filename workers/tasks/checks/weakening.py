@@ -1,0 +1,46 @@
+"""Reads the files that show whether a proposal weakens tests, and adds the findings to it."""
+
+import asyncio
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.findings import REASON, for_record
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.agents.contract import Context
+from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.weakening.by_diff import EditedFile
+from codeconvoy.workers.weakening.judge import Judgement, judge_files
+
+
+def judge_edits_of(tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup) -> Judgement:
+    """Judge some edits of a snapshot. Reads files."""
+
+    def content(entry: Entry | None) -> bytes | None:
+        return None if entry is None else tree.contents.read(entry.blob)
+
+    files = [EditedFile(edit.path, content(edit.before), edit.content) for edit in edits]
+    return judge_files(files, setup.check, setup.directory, lambda path: content(tree.files.get(path)))
+
+
+async def judge_answer(context: Context, proposed: Proposed, check: str) -> Proposed:
+    """Add the findings to the proposal of a model or a program, from the files that it was shown."""
+    shown = {file.path: file.content for file in (context.file, *context.others)}
+    files = [EditedFile(edit.path, shown[edit.path], edit.content) for edit in proposed.edits]
+    judgement = await asyncio.to_thread(judge_files, files, check, context.task.directory, shown.get)
+    return with_findings(proposed, judgement, reason_in(proposed.summary))
+
+
+def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Proposed:
+    """Return a proposal with what its files show, and with its author's reason."""
+    return replace(proposed, weakened=for_record(judgement.findings, reason), reason=reason)
+
+
+def reason_in(message: str) -> str:
+    """Return the marked reason in an agent's message, or else the beginning of the message."""
+    return one_line(message.rpartition(f"{REASON}:")[2].lstrip("*_` "), MAX_QUOTE_CHARS)

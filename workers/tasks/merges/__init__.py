@@ -1,0 +1,1 @@
+"""The tasks of the service role `merge`, and of roles whose agents merge."""

@@ -30,10 +30,17 @@ settings.register_profile("tests", settings.get_profile("explore"), derandomize=
 settings.load_profile("tests")
 
 
+_DEVELOPERS_OWN = re.compile(
+    r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_|GH_|GITHUB_|GITEA_"
+    # A git hook that runs the tests gets these. They would turn a test's git against the developer's clone.
+    r"|GIT_(DIR|COMMON_DIR|WORK_TREE|INDEX_FILE|OBJECT_DIRECTORY|PREFIX)$"
+)
+
+
 def pytest_configure() -> None:
-    """Keep the developer's accounts and the settings of their coding agents out of all tests."""
+    """Keep the developer's accounts, repository and settings of coding agents out of all tests."""
     for name in list(os.environ):
-        if re.match(r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_|GH_|GITHUB_|GITEA_", name):
+        if _DEVELOPERS_OWN.match(name):
             del os.environ[name]
     os.environ.update(CLAUDE_CONFIG_DIR="/nonexistent", CODEX_HOME="/nonexistent")
 

@@ -21,6 +21,7 @@ from tempfile import TemporaryDirectory
 from threading import Event
 
 from codeconvoy.schemas.errors import ConvoyError
+from tests.support.interrupts import TEARDOWN_SECONDS, interrupt_on_signals, stop_pytest
 from tests.support.needs import NEEDS, OUTSIDE
 from tests.support.results import Result, read_results
 from tests.support.search_path import search_path
@@ -43,6 +44,8 @@ TRACKS: Sequence[Mapping[str, Sequence[str]]] = (
 )
 """Suites with their options. Tracks run side by side, and the suites of a track one after the other."""
 PROGRESS_SECONDS = 30
+SILENT_SECONDS = 1_800
+"""A suite without a new result for so long hangs outside of a test: pytest ends a test after half of it."""
 SLOWEST = 5
 MOST_FAILURES = 25
 """Failures that are named at the end. All are in the output of pytest above."""
@@ -59,6 +62,7 @@ class Suites:
     environment: Mapping[str, str]
     statuses: dict[str, int] = field(default_factory=dict)
     """The exit status of each suite that has ended."""
+    hung: set[str] = field(default_factory=set)
     interrupted: Event = field(default_factory=Event)
 
     def run(self, track: Mapping[str, Sequence[str]]) -> None:
@@ -69,16 +73,37 @@ class Suites:
             log, results = self.directory / f"{suite}.log", f"--results={self.directory / suite}"
             argv = [sys.executable, "-m", "pytest", f"tests/{suite}", results, *options, *self.options]
             with log.open("wb") as output:
-                done = subprocess.run(argv, env=self.environment, check=False, stdout=output, stderr=output)
-            self.statuses[suite] = done.returncode
-            if done.returncode != _NONE_SELECTED:
+                # In its own session, pytest gets one SIGINT from here, whichever signal ends the run.
+                process = subprocess.Popen(
+                    argv,
+                    env=self.environment,
+                    stdin=subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=output,
+                    start_new_session=True,
+                )
+            self._wait(suite, process)
+            self.statuses[suite] = process.returncode
+            if process.returncode != _NONE_SELECTED:
                 print(f"\n===== {suite} =====\n{log.read_text(errors='replace')}", end="", flush=True)
+
+    def _wait(self, suite: str, process: subprocess.Popen[bytes]) -> None:
+        """Wait for the end of a suite. Stop it if it hangs, or if the run is interrupted."""
+        path, size, grown = self.directory / suite, 0, time.monotonic()
+        while process.poll() is None:
+            if path.exists() and (new_size := path.stat().st_size) > size:
+                size, grown = new_size, time.monotonic()
+            if time.monotonic() - grown > SILENT_SECONDS:
+                self.hung.add(suite)
+            if suite in self.hung or self.interrupted.wait(0.2):
+                stop_pytest(process)
 
     def results(self) -> dict[str, list[Result]]:
         """Return the results of each suite so far."""
         found = {suite: read_results(self.directory / suite) for track in TRACKS for suite in track}
         for suite, status in list(self.statuses.items()):
-            if problem := find_problem(status, found[suite]):
+            hang = f"pytest had no result for {SILENT_SECONDS} s, and was stopped"
+            if problem := hang if suite in self.hung else find_problem(status, found[suite]):
                 found[suite].append(Result(f"tests/{suite}", "failed", message=problem))
         return found
 
@@ -91,8 +116,9 @@ def find_problem(status: int, results: Sequence[Result]) -> str:
     )
     if outcomes["pending"]:
         return f"{end}, and {outcomes['pending']} tests did not run"
-    is_explained = status == 0 or outcomes["failed"] or (status == _NONE_SELECTED and outcomes["deselected"])
-    return "" if is_explained else end
+    if not results:
+        return f"{end}, and collected no tests"
+    return "" if status in (0, _NONE_SELECTED) or outcomes["failed"] else end
 
 
 def counts(results: Sequence[Result]) -> str:
@@ -154,12 +180,15 @@ def summary(suites: Mapping[str, Sequence[Result]], selection: str, seconds: flo
 def run_tracks(suites: Suites, begun: float) -> None:
     """Run all tracks to their end, and print the progress meanwhile."""
     with ThreadPoolExecutor(len(TRACKS)) as threads:
-        tracks = [threads.submit(suites.run, track) for track in TRACKS]
         try:
+            tracks = [threads.submit(suites.run, track) for track in TRACKS]
             while wait(tracks, PROGRESS_SECONDS).not_done:
                 print(progress(suites.results(), time.monotonic() - begun), flush=True)
+        except KeyboardInterrupt:
+            print(f"\nStopping the tests, which takes at most {TEARDOWN_SECONDS} s.", flush=True)
+            raise
         finally:
-            suites.interrupted.set()  # Ctrl-C ends the running suites; the next ones must not start
+            suites.interrupted.set()
     for track in tracks:
         track.result()
 
@@ -167,6 +196,7 @@ def run_tracks(suites: Suites, begun: float) -> None:
 def main(selection: str, *options: str) -> int:
     """Run the selected tests of all suites, and return the exit status."""
     begun = time.monotonic()
+    interrupt_on_signals()
     if selection != "outside":
         os.environ["PATH"] = search_path()  # the servers are then those of the product's wheels
     with TemporaryDirectory(prefix="convoy-tests-") as name, ExitStack() as stack:

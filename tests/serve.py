@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from codeconvoy.schemas.errors import ConvoyError
+from tests.support.interrupts import interrupt_on_signals
 from tests.support.search_path import search_path
 from tests.support.services import shared_services
 
@@ -15,8 +16,7 @@ from tests.support.services import shared_services
 def main() -> None:
     """Start the servers that `make test` uses, print their addresses, and wait for a signal."""
     os.environ["PATH"] = search_path()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+    interrupt_on_signals()
     print("Starting Kafka and Redis. The first run downloads Kafka.", flush=True)
     with TemporaryDirectory(prefix="convoy-tests-") as name, shared_services(Path(name)) as variables:
         print("Both run until you press Ctrl-C. In another terminal:\n")

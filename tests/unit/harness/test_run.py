@@ -5,7 +5,7 @@ import textwrap
 
 import pytest
 
-from tests import run
+from tests import conftest, run
 from tests.support.pages import ROOT
 
 TESTS = """
@@ -53,6 +53,7 @@ def test_the_tests_that_were_left_out_are_named_with_their_target(summary, optio
         ("def test_it(): pytest.skip()", "it was skipped", "2 passed, 1 failed"),
         ("def test_it(): os.kill(os.getpid(), 9)", "SIGKILL, and 1 tests did not run", "2 passed, 1 failed"),
         ("def test_it(request): request.addfinalizer(lambda: 1 / 0)", "by zero", "2 passed, 1 failed"),
+        ("os._exit(0)", "status 0", "0 passed, 1 failed"),
         ("import missing", "No module named", "0 passed, 1 failed"),
         (
             """
@@ -68,6 +69,19 @@ def test_the_tests_that_were_left_out_are_named_with_their_target(summary, optio
 def test_whatever_does_not_pass_is_a_failure(summary, more, message, counts):
     lines = summary("test", more)
     assert message in lines[lines.index("\nfailures") + 1] and lines[-1].startswith(counts)
+
+
+def test_a_suite_that_hangs_outside_of_a_test_is_stopped(summary, monkeypatch):
+    monkeypatch.setattr(run, "SILENT_SECONDS", 1)
+    lines = summary("test", "import signal; signal.pause()")
+    assert "tests/unit: pytest had no result for 1 s, and was stopped" in lines
+
+
+def test_the_repository_of_a_git_hook_is_hidden_from_the_tests(monkeypatch):
+    monkeypatch.setenv("GIT_DIR", "/nonexistent")
+    monkeypatch.setenv("GIT_INDEX_FILE", "/nonexistent")
+    conftest.pytest_configure()
+    assert not {"GIT_DIR", "GIT_INDEX_FILE"} & set(os.environ)
 
 
 def test_every_folder_with_tests_is_run_once():

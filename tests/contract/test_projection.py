@@ -42,6 +42,7 @@ from codeconvoy.workers.store.partition_state import MemoryStore, RedisStore, St
 from tests.contract.pool_engines import until
 from tests.contract.worlds import PARTITIONS, World, context_on, run
 from tests.support.fakes.blobs import MemoryBlobs
+from tests.support.waits import WAIT_SECONDS
 from tests.support.workspaces import WORKSPACE, edit, proposed, record
 
 pytestmark = pytest.mark.parametrize("world", ["memory", "kafka-848"], indirect=True)
@@ -64,7 +65,7 @@ class Place:
     blobs: BlobCache
     written: int = 0
 
-    def workspaces(self, seconds: float = 20.0) -> StoredWorkspaces:
+    def workspaces(self, seconds: float = WAIT_SECONDS) -> StoredWorkspaces:
         log = RecordReader(self.bus.reader(), CODEC, self.topics)
         fields = StoredFields(self.stores["workspaces"], seconds)
         return StoredWorkspaces(fields, Contents(log, self.blobs), PARTITIONS)

@@ -8,10 +8,10 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.workers.projection.change_feed import ChangeFeed, ChangeWaiters
 from tests.contract.worlds import run
+from tests.support.waits import WAIT_SECONDS
 
 TURNS = range(1, 80)
 """Turns of the event loop before the cancellation: more than a connection and some commands take."""
-END_SECONDS = 10.0
 
 
 async def turns(count: int) -> None:
@@ -23,7 +23,7 @@ async def turns(count: int) -> None:
 async def cancelled(task: "asyncio.Task[None]", count: int) -> None:
     """Cancel it once, and see that it ends of that."""
     task.cancel()
-    _, pending = await asyncio.wait([task], timeout=END_SECONDS)
+    _, pending = await asyncio.wait([task], timeout=WAIT_SECONDS)
     assert not pending and task.cancelled(), f"cancelled after {count} turns, it goes on"
 
 
@@ -62,7 +62,7 @@ def test_a_deadline_that_passes_at_any_moment_ends_what_it_bounds(redis_url: str
             asking = asyncio.create_task(bounded(redis, deadlines))
             await turns(count)
             deadlines[0].reschedule(asyncio.get_running_loop().time())
-            _, pending = await asyncio.wait([asking], timeout=END_SECONDS)
+            _, pending = await asyncio.wait([asking], timeout=WAIT_SECONDS)
             assert not pending, f"its deadline passed after {count} turns, it goes on"
             asking.result()
         await redis.aclose()

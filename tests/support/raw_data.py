@@ -12,8 +12,6 @@ from confluent_kafka.admin import AdminClient
 from tests.support.fleets import unique_prefix
 from tests.support.waits import WAIT_SECONDS
 
-SECONDS = 30.0
-
 
 def raw_records(kafka: str, prefix: str) -> Iterator[tuple[str, bytes]]:
     """Every raw record: key, value and headers, each with where it stands."""
@@ -34,7 +32,7 @@ def raw_records(kafka: str, prefix: str) -> Iterator[tuple[str, bytes]]:
         consumer.assign([TopicPartition(at.topic, at.partition, OFFSET_BEGINNING) for at in ats])
         left = len(ats)
         while left:
-            record = consumer.poll(SECONDS)
+            record = consumer.poll(WAIT_SECONDS)
             assert record is not None, f"{left} partitions can't be read"
             if (error := record.error()) is not None:
                 assert error.code() == KafkaError._PARTITION_EOF, error

@@ -23,7 +23,6 @@ MAX_STEPS = 300_000
 END_SECONDS = 1_000.0
 """Virtual time in which everything has to be done, and to come to rest."""
 SEED_VARIABLE = "CONVOY_SIM_SEED"
-FIRST_SEED_VARIABLE = "CONVOY_SIM_FIRST_SEED"
 WORLD_VARIABLE = "CONVOY_SIM_WORLD"
 
 Checked = tuple[World, Callable[[], list[str]]]

@@ -26,7 +26,8 @@ from codeconvoy.orchestrator.job_file.loading import check
 from codeconvoy.schemas.roles import Role, RoleKind
 from tests.simulation.faults import STRIKES
 from tests.simulation.plans import EDITORS, plan_of
-from tests.simulation.simulation import FIRST_SEED_VARIABLE, SEED_VARIABLE, WORLD_VARIABLE, Verdict, simulate
+from tests.simulation.simulation import SEED_VARIABLE, WORLD_VARIABLE, Verdict, simulate
+from tests.support.seeds import seeds
 
 ENGINE_SEEDS = 1_000
 FLEET_SEEDS = 150
@@ -35,11 +36,6 @@ REVIEW_SEEDS = 50
 ROOT = Path(__file__).parents[2]
 
 VerdictOf = Callable[[str, int], Verdict]
-
-
-def seeds(count: int) -> range:
-    first = int(os.environ.get(FIRST_SEED_VARIABLE, "0"))
-    return range(first, first + count)
 
 
 @pytest.mark.seeded

@@ -64,6 +64,7 @@ from codeconvoy.schemas.tasks import (
 )
 from codeconvoy.workers.detector.answers import fact_of, merge_task_of
 from tests.support.job_world import spec
+from tests.support.seeds import seeds
 from tests.support.workspaces import WORKSPACE, ProposalLog, edit
 
 FILES = {"a.py": b"a", "b.py": b"b"}
@@ -302,10 +303,11 @@ class Fleet:
                 yield f"the last round of a task landed, and its job thinks that it {state.status}"
 
 
+@pytest.mark.seeded
 @pytest.mark.parametrize("part", range(4))
 def test_every_job_ends_and_agrees_with_its_workspace(part: int) -> None:
     ends: Counter[JobStatus] = Counter()
-    for seed in range(part, 2_000, 4):
+    for seed in seeds(2_000)[part::4]:
         fleet = Fleet(seed)
         try:
             fleet.run()
@@ -341,9 +343,10 @@ class TalkingFleet(Fleet):
         return msgspec.structs.replace(proposed, result=Worked(delivered=task.last_message))
 
 
+@pytest.mark.seeded
 def test_jobs_with_messages_and_questions_end_and_take_each_message_once() -> None:
     answers = 0
-    for seed in range(150):
+    for seed in seeds(150):
         fleet = TalkingFleet(seed)
         fleet.run()
         assert set(fleet.landed.values()) <= {1}, seed

@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 import msgspec
+import pytest
 from hypothesis import given
 
 from codeconvoy.schemas.answers import AnswerKind
@@ -22,6 +23,7 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.landing import Verdict, fold, required_keys
 from codeconvoy.schemas.workspace.state import Workspace
 from tests.support.proposal_logs import JOBS, logs
+from tests.support.seeds import seeds
 from tests.support.workspaces import ProposalLog, edit, live_names, names_of, proposed, record
 
 
@@ -223,8 +225,9 @@ class Fleet:
                 yield task
 
 
+@pytest.mark.seeded
 def test_nothing_lands_twice_or_late_and_every_job_ends() -> None:
-    for seed in range(3_000):
+    for seed in seeds(3_000):
         fleet = Fleet(seed)
         assert fleet.run() == set(), f"seed {seed}"
         assert list(fleet.disagreements()) == [], f"seed {seed}"

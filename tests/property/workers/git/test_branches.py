@@ -15,6 +15,7 @@ from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import files_of
 from tests.support.git_repos import commit, git, repository
 from tests.support.git_world import GitWorld
+from tests.support.seeds import seeds
 
 PATHS = ["a", "b", "d/a", "d/b", "d", "e/f/g", "e", "x.txt", "D/a"]
 LINES = [b"%d\n" % number for number in range(12)]
@@ -102,9 +103,10 @@ class History:
             assert not change.commit or contains(self.git, tip, change.commit)
 
 
+@pytest.mark.seeded
 @pytest.mark.parametrize("start", range(0, 24, 6))
 def test_each_commit_holds_what_the_workspace_held(start: int) -> None:
-    for seed in range(start, start + 6):
+    for seed in seeds(24)[start : start + 6]:
         with tempfile.TemporaryDirectory() as name:
             try:
                 History(seed, Path(name)).run()

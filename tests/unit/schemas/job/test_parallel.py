@@ -8,6 +8,7 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.seeds import seeds
 
 
 def started(parallel, files="abc", **fields):
@@ -43,7 +44,8 @@ def test_waiting_tasks_are_not_started_after_the_budget_is_used_up():
     assert dispatched(world) == ["a.py"]
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(30))
 def test_the_limit_is_used_and_never_exceeded_and_every_task_ends(seed):
     rng = random.Random(seed)
     limit = rng.randint(1, 3)

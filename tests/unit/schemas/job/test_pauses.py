@@ -17,6 +17,7 @@ from codeconvoy.schemas.job_facts import (
 )
 from codeconvoy.schemas.tasks import EditWork
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+from tests.support.seeds import seeds
 
 HOUR = 3_600_000
 
@@ -64,7 +65,8 @@ def test_a_fleet_that_runs_moves_no_deadline_and_its_heartbeats_are_no_progress(
     assert (world.state.facts, world.state.updated_at) == (state.facts, state.updated_at)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(20))
 def test_a_job_times_out_when_it_has_run_for_its_time_however_often_it_was_interrupted(seed):
     rng = random.Random(seed)
     seconds = rng.choice([60, 600, 3_000])

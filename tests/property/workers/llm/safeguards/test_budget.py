@@ -12,6 +12,7 @@ from random import Random
 from typing import TypeVar
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,6 +29,7 @@ from codeconvoy.workers.llm.safeguards.budget_state import (
     settle,
     shortened,
 )
+from tests.support.seeds import seeds
 
 R = TypeVar("R")
 CAP = Budget(tokens=100)
@@ -135,8 +137,9 @@ def play(seed: int) -> None:
                     workers[random.randrange(WORKERS)] = work()
 
 
+@pytest.mark.seeded
 def test_no_interleaving_overshoots() -> None:
-    for seed in range(WORLDS):
+    for seed in seeds(WORLDS):
         try:
             play(seed)
         except AssertionError as error:

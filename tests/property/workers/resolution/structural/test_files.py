@@ -8,6 +8,7 @@ import pytest
 from codeconvoy.workers.resolution.sides import Sides
 from codeconvoy.workers.resolution.structural.files import merge_structure
 from codeconvoy.workers.resolution.structural.items import Unmergeable
+from tests.support.seeds import seeds
 
 RUNS = 60
 LISTS = [
@@ -43,6 +44,7 @@ def edited(random, base, side):
     return dict(members)
 
 
+@pytest.mark.seeded
 @pytest.mark.parametrize(("path", "frame", "member", "separator"), LISTS, ids=[row[0] for row in LISTS])
 def test_nothing_is_lost_doubled_or_brought_back(path, frame, member, separator):
     def written(members):
@@ -53,7 +55,7 @@ def test_nothing_is_lost_doubled_or_brought_back(path, frame, member, separator)
         return merge_structure(path, Sides(*map(written, versions)), is_checked_later=True).content
 
     base, resolved = {f"n{number}": number for number in range(6)}, 0
-    for seed in range(RUNS):
+    for seed in seeds(RUNS):
         random = Random(seed)
         ours, theirs = edited(random, base, 1), edited(random, base, 2)
         assert merge(base, ours, base) == merge(base, base, ours) == merge(base, ours, ours) == written(ours)

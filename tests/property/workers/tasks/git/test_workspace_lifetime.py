@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.daily_jobs import daily_jobs, texts_of
 from tests.support.git_repos import commit, git, repository
+from tests.support.seeds import seeds
 
 
 @dataclass
@@ -158,7 +159,8 @@ class History:
         self.request.builds_on = self.git("rev-parse", "HEAD")
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(8))
 def test_a_job_starts_from_the_ref_and_the_pending_work(tmp_path, seed):
     with daily_jobs(repository(tmp_path / "shop", {"first": b"text"})) as jobs:
         History(seed, jobs).play()

@@ -1,0 +1,104 @@
+"""`tests.run` and `tests.explore` as processes, on a small project: how they end, and what they leave."""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import suppress
+
+import psutil
+import pytest
+
+from tests.support.pages import ROOT
+from tests.support.waits import WAIT_SECONDS
+
+RUN = """
+from contextlib import contextmanager
+from pathlib import Path
+from tests import run
+
+@contextmanager
+def services(data):
+    try:
+        yield {}
+    finally:
+        Path("services-stopped").touch()
+
+run.shared_services, run.TRACKS = services, [{"unit": (), "sandbox": ()}]
+run.main("test")
+"""
+EXPLORE = """
+import sys
+from tests import explore
+
+explore.steps = lambda first: [(first, ["tests/unit", "--maxfail=2"])]
+sys.exit(explore.main())
+"""
+WAITS = """
+import os, signal, pytest
+from pathlib import Path
+
+def test_waits(request):
+    request.addfinalizer(Path("torn-down").touch)
+    Path(f"{os.getpid()}.pid").touch()
+    while True:
+        signal.sigtimedwait([], 0.05)
+"""
+
+
+@pytest.fixture
+def waiting(tmp_path):
+    """Start a runner, and return its process when a test has begun to wait."""
+    started = []
+
+    def start(code, tests):
+        for suite in ("unit", "sandbox"):
+            (tmp_path / "tests" / suite).mkdir(parents=True)
+            (tmp_path / "tests" / suite / "test_it.py").write_text(tests)
+        environment = {
+            **os.environ,
+            "PYTHONPATH": str(ROOT),
+            "PYTEST_PLUGINS": "tests.support.markers,tests.support.results",
+            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        }
+        argv = ["env", "--default-signal=HUP", sys.executable, "-P", "-c", code]
+        runner = psutil.Popen(argv, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True)
+        started.append(runner)
+        deadline = time.monotonic() + WAIT_SECONDS
+        while not any(tmp_path.glob("*.pid")):
+            assert runner.poll() is None and time.monotonic() < deadline, "the test did not begin"
+            time.sleep(0.05)
+        started.extend(runner.children())
+        return runner
+
+    yield start
+    for process in started:
+        with suppress(psutil.NoSuchProcess):
+            process.kill()
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_a_signal_ends_the_suites_and_the_servers_in_order(tmp_path, waiting, number):
+    runner = waiting(RUN, WAITS)
+    runner.send_signal(number)
+    runner.communicate(timeout=WAIT_SECONDS)
+    assert runner.returncode != 0
+    assert (tmp_path / "torn-down").exists() and (tmp_path / "services-stopped").exists()
+    [only] = tmp_path.glob("*.pid")
+    assert not psutil.pid_exists(int(only.stem))
+
+
+@pytest.mark.parametrize(
+    ("first", "status", "words"),
+    [
+        ("def test_first(): pass", 0, "1 tests passed"),
+        ("def test_first(): 1 / 0", 1, "test_first: ZeroDivisionError"),
+        ("", 1, "before any test"),
+    ],
+)
+def test_exploring_that_is_stopped_reports_what_has_happened(waiting, first, status, words):
+    runner = waiting(EXPLORE, first + WAITS)
+    runner.send_signal(signal.SIGINT)
+    output, _ = runner.communicate(timeout=WAIT_SECONDS)
+    assert runner.returncode == status and words in output

@@ -337,11 +337,6 @@ class Task(_Part, frozen=True, kw_only=True):
         return (self.subject,) if isinstance(self.work, TestWork | MergeWork) else ()
 
     @property
-    def author_reply(self) -> str:
-        """The author's reply to earlier votes, if the task is a review."""
-        return self.work.reply if isinstance(self.work, ReviewWork) else ""
-
-    @property
     def plan_scope(self) -> PlanWork | None:
         """The roles and files that a plan may name; None if the task is not to plan."""
         return self.work if isinstance(self.work, PlanWork) else None

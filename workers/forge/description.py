@@ -9,10 +9,10 @@ from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.cost import has_ledger, job_cost
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.voting import ballots_of
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.results import Checked, Published
-from codeconvoy.schemas.tasks import CheckWork, EditWork
 from codeconvoy.workers.forge.markdown import block, inline
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.trailers import one_line
@@ -131,11 +131,11 @@ class WorkspaceReport:
 
     def _check(self) -> str:
         for job in reversed(self.jobs):
-            for work, result in reversed(_checks(job)):
+            for command, result in reversed(_checks(job)):
                 when = "" if job is self.jobs[-1] else ", before the latest job"
                 outcome = "passed" if result.passed else f"failed with exit status {result.exit_code}"
                 parts = [f"The check {outcome if result.executed else 'could not run'}{when}."]
-                parts += [block(work.command, _OUTPUT_CHARS)] if work.command else []
+                parts += [block(command, _OUTPUT_CHARS)] if command else []
                 if not result.passed and result.detail.strip():
                     parts.append(block(last_lines(result.detail, _OUTPUT_CHARS), _OUTPUT_CHARS))
                 return "\n\n".join(parts)
@@ -176,7 +176,8 @@ def _has_done_its_work(job: JobState) -> bool:
 
 
 def _is_final_check(state: TaskState) -> bool:
-    return isinstance(state.task.work, CheckWork) and not state.task.work.is_preflight
+    kind = kind_of(state.task.work)
+    return kind.result is Checked and kind.follows_close
 
 
 def _in_order(job: JobState) -> list[TaskState]:
@@ -184,16 +185,15 @@ def _in_order(job: JobState) -> list[TaskState]:
 
 
 def _authors(job: JobState) -> Iterator[TaskState]:
-    return (state for state in _in_order(job) if isinstance(state.task.work, EditWork))
+    return (state for state in _in_order(job) if kind_of(state.task.work).takes_messages)
 
 
-def _checks(job: JobState) -> list[tuple[CheckWork, Checked]]:
+def _checks(job: JobState) -> list[tuple[str, Checked]]:
+    """Return the command and the result of each final check."""
     return [
-        (work, state.result)
+        (state.task.command, state.result)
         for state in _in_order(job)
-        if isinstance(work := state.task.work, CheckWork)
-        and _is_final_check(state)
-        and isinstance(state.result, Checked)
+        if _is_final_check(state) and isinstance(state.result, Checked)
     ]
 
 

@@ -297,7 +297,9 @@ def read_answer(context: Context, text: str) -> tuple[Answer | None, tuple[Misma
 def _may_be_quoted(context: Context, reply: str) -> bool:
     """Return whether the vote in a reply could be a quotation from the reviewed files or their author."""
     files = (context.file, context.base, *context.others, *(context.change.before if context.change else ()))
-    texts = [*(file.content or b"" for file in files if file), context.task.author_reply.encode()]
+    texts = [file.content or b"" for file in files if file]
+    if (review := context.task.review) is not None:
+        texts.append(review.reply.encode())
     if not any(map(_VOTE_LIKE.search, texts)):
         return False
     parts = answer_of(reply, _bare_object).parts

@@ -99,7 +99,7 @@ class Proposal:
 
 
 @dataclass(frozen=True, slots=True)
-class Block:
+class EditBlock:
     """One block of a reply."""
 
     number: int
@@ -114,7 +114,7 @@ class Block:
     @property
     def name(self) -> str:
         """How a re-ask names it."""
-        return f"Block {self.number} ({self.path[:200]!r})"
+        return f"EditBlock {self.number} ({self.path[:200]!r})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,7 +166,7 @@ def propose(reply: str, base: Mapping[str, bytes | None]) -> Proposal:
     return Proposal(tuple(files), answer.summary[:MAX_SUMMARY_CHARS])
 
 
-def blocks_of(reply: str) -> tuple[Block, ...]:
+def blocks_of(reply: str) -> tuple[EditBlock, ...]:
     """Return the blocks of a reply; none where it can't be read."""
     try:
         return _blocks(_read(reply), ())
@@ -196,17 +196,17 @@ def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> Found[_Item] | N
     return None
 
 
-def _blocks(answer: ReplyAnswer[_Item], known: Container[str]) -> tuple[Block, ...]:
+def _blocks(answer: ReplyAnswer[_Item], known: Container[str]) -> tuple[EditBlock, ...]:
     """Return the blocks of an answer. One without a path is for the file of the block before it."""
-    blocks: list[Block] = []
+    blocks: list[EditBlock] = []
     for part in answer.parts:
         if isinstance(part.item, Delimited):
             path = _path(part.line, known) or (blocks[-1].path if blocks else "")
-            blocks.append(Block(len(blocks) + 1, path, part.item))
+            blocks.append(EditBlock(len(blocks) + 1, path, part.item))
     return tuple(blocks)
 
 
-def _edit_blocks(answer: ReplyAnswer[_Item], base: Mapping[str, bytes | None]) -> tuple[Block, ...]:
+def _edit_blocks(answer: ReplyAnswer[_Item], base: Mapping[str, bytes | None]) -> tuple[EditBlock, ...]:
     """Return the blocks of an answer that are edits; none if it contains `NO CHANGES`."""
     for item in answer.items:
         if isinstance(item, _Stray):
@@ -243,7 +243,7 @@ def _path(label: str, known: Container[str]) -> str:
     return bare if path not in known and bare in known else path
 
 
-def _check(block: Block, base: Mapping[str, bytes | None]) -> None:
+def _check(block: EditBlock, base: Mapping[str, bytes | None]) -> None:
     """Refuse a block that can't be read, or may have swallowed another one."""
     content = block.content
     if content.closer:
@@ -269,7 +269,7 @@ def _delimiter_advice(said: object) -> str:
     )
 
 
-def _edited(path: str, blocks: Sequence[Block], base: Mapping[str, bytes | None]) -> FileEdit:
+def _edited(path: str, blocks: Sequence[EditBlock], base: Mapping[str, bytes | None]) -> FileEdit:
     """Apply the blocks of one path to its file."""
     first = blocks[0]
     if path not in base:
@@ -304,7 +304,7 @@ def _new_file(base: Mapping[str, bytes | None]) -> Text:
     return replace(EMPTY, new_end=ends.pop()) if len(ends) == 1 else EMPTY
 
 
-def _bare(block: Block, lines: Sequence[str], text: Text) -> tuple[str, ...]:
+def _bare(block: EditBlock, lines: Sequence[str], text: Text) -> tuple[str, ...]:
     """Return the lines without a code fence around them, if the model added it."""
     first = _FENCE.match(lines[0]) if len(lines) > 1 else None
     path = block.path.lower()
@@ -317,7 +317,7 @@ def _bare(block: Block, lines: Sequence[str], text: Text) -> tuple[str, ...]:
     return tuple(lines[1:-1]) if is_model_s else tuple(lines)
 
 
-def _regions(text: Text, blocks: Sequence[Block]) -> tuple[list[Replacement], bool | None]:
+def _regions(text: Text, blocks: Sequence[EditBlock]) -> tuple[list[Replacement], bool | None]:
     """Return the disjoint regions that the blocks replace, and whether the last line gets a newline."""
     read = [(*_region(text, block), block) for block in blocks]
     found = sorted(read, key=lambda each: (each[0].start, each[0].stop))
@@ -327,7 +327,7 @@ def _regions(text: Text, blocks: Sequence[Block]) -> tuple[list[Replacement], bo
     return [region for region, *_ in found], next((end for _, end, _ in found if end is not None), None)
 
 
-def _region(text: Text, block: Block) -> tuple[Replacement, bool | None]:
+def _region(text: Text, block: EditBlock) -> tuple[Replacement, bool | None]:
     """Return the region of the only reading of a block whose search matches exactly once."""
     readings = [
         (_bare(block, search, text), _bare(block, replacement, text))
@@ -359,7 +359,7 @@ def _is_cut_short(text: Text, start: int, search: Sequence[str], searches: Seque
     return bool(headings) and any(others.intersection(rest) for rest in rests)
 
 
-def _unreadable(text: Text, block: Block, search: Sequence[str], *, is_found: bool) -> _Flawed:
+def _unreadable(text: Text, block: EditBlock, search: Sequence[str], *, is_found: bool) -> _Flawed:
     """Explain why a block does not apply."""
     if is_found:
         advice = _delimiter_advice(block.content)
@@ -375,7 +375,7 @@ def _unreadable(text: Text, block: Block, search: Sequence[str], *, is_found: bo
     return _Flawed(EditFlaw.NO_MATCH, block.name, reason, nearest_lines(text.lines, search))
 
 
-def _only_place(block: Block, text: Text, search: Sequence[str]) -> int | None:
+def _only_place(block: EditBlock, text: Text, search: Sequence[str]) -> int | None:
     """Return the position of the search, if it matches exactly once."""
     if _is_unended(block, search, text):  # at the end only
         start = len(text.lines) - len(search) + 1
@@ -384,7 +384,7 @@ def _only_place(block: Block, text: Text, search: Sequence[str]) -> int | None:
     return places[0] if len(places) == 1 else None
 
 
-def _is_unended(block: Block, lines: Sequence[str], text: Text) -> bool:
+def _is_unended(block: EditBlock, lines: Sequence[str], text: Text) -> bool:
     """Return whether the last line is a diff's note that the line before it has no newline."""
     is_diff = block.path.endswith((".diff", ".patch")) or UNENDED in text.lines or block.content.id
     return lines[-1:] == (UNENDED,) and not is_diff

@@ -17,6 +17,7 @@ from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobMode
 from codeconvoy.workers.git.source import Remote, locate
 
 _MERGED = {
@@ -140,7 +141,7 @@ def _results(view: JobView) -> Iterator[tuple[str, str]]:
         yield "conflicts", f"{job.tally.conflicts}; failed tries: " + ", ".join(f"{n} {c}" for n, c in tries)
     if job.spec is not None and job.spec.accept.reviewers:
         yield "reviews", review_summary(job)
-    elif job.spec is not None and job.spec.pipeline.review:
+    elif job.spec is not None and job.spec.pipeline.review and JobMode.FILES in job.spec.mode:
         approved, asked = view.files_approved
         yield "reviews", f"{approved} of {asked} changed files approved"
     if (tests := view.tests).asked:

@@ -160,6 +160,12 @@ def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> N
     assert here["look"] == "git log --stat c0ffee..b"
 
 
+def test_the_summary_of_goals_leaves_out_the_reviews_of_files() -> None:
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex"),), pipeline=Pipeline()))
+    world.imports()
+    assert "reviews" not in dict(summary(JobView(world.state), world.now))
+
+
 @pytest.mark.parametrize("url", ["https://h/r.git", "git@h:me/r.git"])
 def test_the_branch_of_a_remote_repository_is_fetched_to_look_at_it(url: str) -> None:
     lines = list(summary(JobView(finished(url).state), 0))

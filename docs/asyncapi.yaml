@@ -383,7 +383,7 @@ components:
   schemas:
     AcceptSpec:
       title: AcceptSpec
-      description: Who tests and reviews each whole change before it lands.
+      description: The roles that test and review each whole change before it lands.
       type: object
       properties:
         tester:
@@ -664,11 +664,11 @@ components:
           type: string
           default: ''
         test_command:
-          description: How one test file is run; `{python}` and `{path}` are filled in.
+          description: The command that runs one test file; `{python}` and `{path}` are filled in.
           type: string
           default: '{python} -m unittest {path}'
         test_directory:
-          description: Where testers put the test files they write.
+          description: The folder in which testers put the test files that they write.
           type: string
           default: tests/convoy
         max_rounds:
@@ -864,7 +864,7 @@ components:
           type: boolean
           default: false
         feedback:
-          description: What the job is to fix. Filled in by `convoy pr fix`.
+          description: The review comments and CI failures that the job is to fix. Filled in by `convoy pr fix`.
           type: array
           items:
             $ref: '#/components/schemas/SentFeedback'
@@ -925,7 +925,7 @@ components:
           type: boolean
           default: false
         feedback:
-          description: Why the task's work was last sent back.
+          description: The reason why the task's work was last sent back.
           type: string
           default: ''
         messages:
@@ -939,7 +939,7 @@ components:
           type: string
           default: ''
         rejection:
-          description: That person's reason.
+          description: The reason that the person in `rejected_by` gave.
           type: string
           default: ''
       required:
@@ -963,7 +963,7 @@ components:
             $ref: '#/components/schemas/RetriedTask'
           default: []
         follow_up:
-          description: 'If the job takes messages to finished agents: the key under which it is submitted.'
+          description: The key under which the job is submitted, if it takes messages to finished agents.
           type: string
           default: ''
         answers:

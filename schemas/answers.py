@@ -10,7 +10,7 @@ from codeconvoy.schemas.findings import CheckFinding
 
 
 class AnswerKind(StrEnum):
-    """How a round ends."""
+    """The outcome of a round."""
 
     LANDED = "landed"
     """The proposal's edits are in the workspace, or it had none and its result counts."""
@@ -27,7 +27,7 @@ class AnswerKind(StrEnum):
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True):
-    """Why a job can't be done, as reported to its user."""
+    """The reason why a job can't be done, as reported to its user."""
 
     field: str
     """The field of the job that is wrong."""
@@ -60,10 +60,11 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     refusal: Refusal | None = None
     """The mistake in the job for which the round was voided."""
     check_output: str = ""
-    """If the gate has sent the proposal back: the end of the failed check's output, never empty."""
+    """The end of the failed check's output if the gate has sent the proposal back, and then never empty."""
     held: int = -1
     """The offset of the held proposal on `proposals`; -1 in other answers."""
     check_cause: str = ""
     """The tests that fail in `check_output`, or its first error; empty in old records."""
     weakened: tuple[CheckFinding, ...] = ()
-    """How the proposal weakens tests or the check, if it has landed or is sent back for that."""
+    """The ways in which the proposal weakens tests or the check, if it has landed or is sent back for
+    that."""

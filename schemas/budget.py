@@ -17,7 +17,7 @@ MAX_OPEN_CALLS = 1_000
 """Open calls that are tracked per job. Above this limit the oldest counts as spent: so many calls are never
 in flight, so its process has died."""
 GRACE_SECONDS = 30
-"""How long after its deadline a call may still report its cost."""
+"""The time after its deadline in which a call may still report its cost."""
 
 
 class Amounts(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -55,7 +55,7 @@ class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     worst: Amounts
     until: int
-    """When the call counts as lost, in milliseconds since the epoch."""
+    """The time when the call counts as lost, in milliseconds since the epoch."""
 
 
 class Ledger(msgspec.Struct, frozen=True, kw_only=True):

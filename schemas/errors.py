@@ -61,7 +61,7 @@ class Paused(Unavailable):
     """A task waits for something that may take hours. That time counts against no deadline."""
 
     seconds: float = float("inf")
-    """Until the pause ends, if that is known."""
+    """The seconds until the pause ends, if that is known."""
 
 
 class DiskFull(Paused):
@@ -87,7 +87,7 @@ class CheckedOut(Unavailable):
 
 
 class Flaw(StrEnum):
-    """Why bytes could not be decoded."""
+    """The reason why bytes could not be decoded."""
 
     NO_MARKER = "no_marker"
     TRUNCATED = "truncated"

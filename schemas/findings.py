@@ -15,7 +15,7 @@ REASON = "REASON"
 
 
 class FindingKind(StrEnum):
-    """What has happened to a test or to the check."""
+    """The kind of change to a test or to the check."""
 
     DELETED = "deleted"
     """The test is gone, or the check no longer runs it."""
@@ -49,7 +49,7 @@ class CheckFinding(msgspec.Struct, frozen=True, kw_only=True):
     """The author's own words; empty if it gave none."""
 
     def __str__(self) -> str:
-        """Such as `skipped: test_tax.py::test_rate`."""
+        """Format the finding, such as `skipped: test_tax.py::test_rate`."""
         return f"{_LABELS[self.kind]}: {self.name}"
 
 

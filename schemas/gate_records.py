@@ -35,7 +35,7 @@ class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag=
 
 
 class Basis(StrEnum):
-    """Why a batch may land."""
+    """The reason why a batch may land."""
 
     PASSED = "passed"
     NO_NEW_FAILURES = "no_new_failures"
@@ -86,7 +86,7 @@ class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
 
 
 class CheckOutcome(StrEnum):
-    """How one run of the check has ended."""
+    """The outcome of one run of the check."""
 
     PASSED = "passed"
     FAILED = "failed"

@@ -21,7 +21,7 @@ _REMEDY = "Write it like a line of .gitignore: *.py, docs/**/*.py, docs/"
 
 
 def compile_glob(glob: str, field: str) -> pathspec.GitIgnoreSpec:
-    """A matcher of paths for one glob.
+    """Return a matcher of paths for one glob.
 
     Raises:
         BadInput: it is no glob, or one that can't match anything.
@@ -46,7 +46,7 @@ def compile_glob(glob: str, field: str) -> pathspec.GitIgnoreSpec:
 
 
 def compile_globs(globs: Sequence[str], field: str) -> tuple[pathspec.GitIgnoreSpec, ...]:
-    """A matcher for each of the globs.
+    """Return a matcher for each of the globs.
 
     Raises:
         BadInput: one of them is no glob; the field says which.
@@ -55,7 +55,10 @@ def compile_globs(globs: Sequence[str], field: str) -> tuple[pathspec.GitIgnoreS
 
 
 def matches(globs: Sequence[str], path: str) -> bool:
-    """Whether any of the globs matches a path. An invalid glob matches nothing: a fold must not raise."""
+    """Return whether any of the globs matches a path.
+
+    An invalid glob matches nothing: a fold must not raise.
+    """
     for glob in globs:
         with suppress(re.error, ValueError):
             if _compile(glob).match_file(path):
@@ -64,7 +67,10 @@ def matches(globs: Sequence[str], path: str) -> bool:
 
 
 def may_match_below(globs: Sequence[str], folder: str) -> bool:
-    """Whether a glob names a folder, or leads through it. `*.py` matches anywhere, and names no folder."""
+    """Return whether a glob names a folder or leads through it.
+
+    `*.py` matches anywhere, and names no folder.
+    """
     parents = {glob[:at] for glob in globs for at in range(1, len(glob)) if glob[at] == "/"}
     anchored = [f"/{one.lstrip('/')}" for one in parents if not one.endswith("**")]
     return matches(globs, f"{folder}/") or any(
@@ -90,5 +96,5 @@ def _compile(glob: str) -> pathspec.GitIgnoreSpec:
 
 
 def is_literal(glob: str) -> bool:
-    """Whether a glob has no wildcard: it names one file (or directory) and means just that."""
+    """Return whether a glob has no wildcard, so that it names exactly one file or directory."""
     return not _MAGIC.search(glob)

@@ -1,4 +1,4 @@
-"""How every identifier is derived.
+"""Derives every identifier.
 
 Identifiers are UUIDv5 of what they identify, so that a process that dies and does its work
 again names the same facts by the same ids, and a log that holds both copies holds one fact.
@@ -10,7 +10,7 @@ import uuid
 from codeconvoy.schemas.events import EventType
 
 NAMESPACE = uuid.UUID("6ba3f1c6-2c2b-5e0e-9b5c-0d6c3a0c6f10")
-"""Fixed for ever: changing it would turn every redelivery into a second fact."""
+"""The namespace of all ids. Never change it: every redelivery would become a second fact."""
 
 _NAMESPACE = NAMESPACE.bytes
 _SEPARATOR = "\x1f"

@@ -122,7 +122,7 @@ class RoundAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
     changed: tuple[str, ...] = ()
     """Files that the change has changed."""
     merged_by: Strategy | None = None
-    """How a conflict of the proposal was resolved."""
+    """The strategy that resolved a conflict of the proposal."""
     agent_id: str = ""
     summary: str = ""
     usage: Usage | None = None
@@ -235,7 +235,7 @@ class WorkKind(StrEnum):
 
 
 class WorkProgress(StrEnum):
-    """How far a restored task or its unit came."""
+    """The progress of a restored task or of its unit."""
 
     DONE = "done"
     FAILED = "failed"
@@ -299,7 +299,7 @@ class WorkPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
     reason: str
     seconds: int
-    """From now on. If the wait lasts longer, the worker reports it again."""
+    """The length of the pause from now on. If the wait lasts longer, the worker reports it again."""
 
 
 FactPayload = (

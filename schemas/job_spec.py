@@ -26,7 +26,7 @@ TEST_GLOBS = (
     *("test_*", "*_test.*", "*_spec.*", "*.test.*", "*.spec.*", "*Test.*", "*Tests.*"),
     *("test.*", "tests.*", "conftest.py"),
 )
-"""Where the common test frameworks keep their files."""
+"""Globs of the files of the common test frameworks."""
 
 
 class _Spec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -49,7 +49,7 @@ class Pipeline(_Spec, frozen=True, kw_only=True):
 
 
 class AcceptSpec(_Spec, frozen=True, kw_only=True):
-    """Who tests and reviews each whole change before it lands."""
+    """The roles that test and review each whole change before it lands."""
 
     tester: str = ""
     """The role that adds tests to the change."""
@@ -168,13 +168,13 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
     is_done: bool = False
     """The agent has finished, and runs again only if a review or test sends the work back."""
     feedback: str = ""
-    """Why the task's work was last sent back."""
+    """The reason why the task's work was last sent back."""
     messages: tuple[UserMessage, ...] = ()
     """The user's messages to its agent."""
     rejected_by: str = ""
     """The person who has rejected a version of its change, which therefore needs a person's approval."""
     rejection: str = ""
-    """That person's reason."""
+    """The reason that the person in `rejected_by` gave."""
 
 
 class CarriedAnswer(_Spec, frozen=True, kw_only=True):
@@ -193,7 +193,7 @@ class Retry(_Spec, frozen=True, kw_only=True):
     """The change that reviews and tests compare with; -1: the one that this job begins on."""
     tasks: tuple[RetriedTask, ...] = ()
     follow_up: str = ""
-    """If the job takes messages to finished agents: the key under which it is submitted."""
+    """The key under which the job is submitted, if it takes messages to finished agents."""
     answers: tuple[CarriedAnswer, ...] = ()
 
 
@@ -230,7 +230,7 @@ class PullRequestSpec(_Spec, frozen=True, kw_only=True):
     allow_uncommitted: bool = False
     """Push also if the branch holds the commit that `--include-uncommitted` has made."""
     feedback: tuple[SentFeedback, ...] = ()
-    """What the job is to fix. Filled in by `convoy pr fix`."""
+    """The review comments and CI failures that the job is to fix. Filled in by `convoy pr fix`."""
 
 
 class JobMode(Flag):
@@ -273,9 +273,9 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     check: str = ""
     """A shell command, run on the final tree in the sandbox; its exit status decides the job."""
     test_command: str = "{python} -m unittest {path}"
-    """How one test file is run; `{python}` and `{path}` are filled in."""
+    """The command that runs one test file; `{python}` and `{path}` are filled in."""
     test_directory: str = "tests/convoy"
-    """Where testers put the test files they write."""
+    """The folder in which testers put the test files that they write."""
     max_rounds: int = 3
     """Rounds of one task's work, the first included."""
     task_deadline_seconds: int = 0

@@ -35,5 +35,5 @@ SAFE_RULES = frozenset(
 
 
 def needs_check(rules: Iterable[str]) -> bool:
-    """Whether a merge by these rules may land only after the job's check has passed on it."""
+    """Return whether a merge by these rules may land only after the job's check has passed on it."""
     return not SAFE_RULES.issuperset(rules)

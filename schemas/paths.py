@@ -39,12 +39,12 @@ _GIT = re.compile(
 )
 _NAME = r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_-])?"
 _PLAIN = re.compile(rf"{_NAME}(?:/{_NAME})*\Z")
-"""What nearly all paths look like, and what no rule below refuses (but for the lengths)."""
+"""Matches nearly all paths. The rules below refuse none of these, except for their length."""
 _WORKSPACE = re.compile(r"[A-Za-z0-9._-]{1,100}\Z")
 
 
 def normalise(path: str, field: str = "path") -> str:
-    """The one spelling of a path inside a repository: `./a//b` is `a/b`.
+    """Return the normal form of a path inside a repository: `./a//b` is `a/b`.
 
     Args:
         path: relative to the repository's root, with slashes.
@@ -63,7 +63,7 @@ def normalise(path: str, field: str = "path") -> str:
 
 
 def is_normal(path: str) -> bool:
-    """True if `normalise` gives back the very same path."""
+    """Return whether a path is in its normal form."""
     if len(path) <= MAX_COMPONENT_BYTES and _PLAIN.match(path):
         return True
     try:
@@ -73,7 +73,7 @@ def is_normal(path: str) -> bool:
 
 
 def check_workspace(name: str) -> str:
-    """The workspace's name, if it can be part of a file key (so it holds no colon).
+    """Return a workspace's name if it can be part of a file key, which rules out a colon.
 
     Raises:
         BadInput: it can't.

@@ -27,12 +27,12 @@ class PersistentMap(Mapping[str, V]):
 
     def __init__(self, items: Mapping[str, V] | None = None) -> None:
         self._dict: dict[str, V] | None = dict(items or {})
-        """None where a later version has taken it."""
+        """The contents; None if a later version has taken them over."""
         self._later: tuple[Mapping[str, V | None], PersistentMap[V]] | None = None
         """The next version, with what is here of the keys that it changed (None: not there)."""
 
     def updated(self, changes: Mapping[str, V | None]) -> "PersistentMap[V]":
-        """A copy with these values set; None removes a key that is there."""
+        """Return a copy with these values set. None removes a key, which must exist."""
         if not changes:
             return self
         made: PersistentMap[V] = PersistentMap.__new__(PersistentMap)
@@ -50,8 +50,10 @@ class PersistentMap(Mapping[str, V]):
         return made
 
     def changed_since(self, before: "PersistentMap[V] | None") -> dict[str, tuple[V | None, V | None]]:
-        """The keys whose values are others than in an earlier version: what they were and what they are,
-        None where a key is not there. Costs little where only little has changed."""
+        """Return the old and the new value of each key that has changed since an earlier version.
+
+        None stands for a missing key. The cost depends only on the number of changes.
+        """
         if before is None:
             return {key: (None, value) for key, value in self.items()}
         were: dict[str, V | None] = {}
@@ -67,7 +69,7 @@ class PersistentMap(Mapping[str, V]):
         return {key: (was, now) for key, was in were.items() if (now := self.get(key)) is not was}
 
     def _whole(self) -> dict[str, V]:
-        """All of it as a dict: its own where it is the latest version, else a new one."""
+        """Return the contents as a dict: the map's own if it is the latest version, or else a new one."""
         if self._dict is not None:
             return self._dict
         undone: list[Mapping[str, V | None]] = []
@@ -94,7 +96,7 @@ class PersistentMap(Mapping[str, V]):
     @overload
     def get(self, key: str, /, default: D) -> V | D: ...
     def get(self, key: str, /, default: object = None) -> object:
-        """The value of a key, or the default."""
+        """Return the value of a key, or the default."""
         at: PersistentMap[V] = self
         while (now := at._dict) is None:
             assert at._later is not None, "whoever took the dict was noted"
@@ -105,7 +107,7 @@ class PersistentMap(Mapping[str, V]):
         return now.get(key, default)
 
     def lookup(self) -> Callable[[str], V | None]:
-        """`get`, at its fastest, for as long as no version is derived from this one."""
+        """Return a faster `get`, which is valid until another version is derived from this one."""
         return self._dict.get if self._dict is not None else self.get
 
     def __contains__(self, key: object) -> bool:
@@ -118,11 +120,11 @@ class PersistentMap(Mapping[str, V]):
         return iter(self._whole())
 
     def items(self) -> ItemsView[str, V]:
-        """Keys with their values, in order."""
+        """Return the keys with their values, in order."""
         return self._whole().items()
 
     def values(self) -> ValuesView[V]:
-        """The values, in order."""
+        """Return the values, in order."""
         return self._whole().values()
 
     def __repr__(self) -> str:
@@ -151,7 +153,7 @@ class MapBuilder(Generic[V]):
         self._len = len(base)
 
     def frozen(self) -> PersistentMap[V]:
-        """The mapping with all that was put into it so far."""
+        """Return the map with all values that were set so far."""
         if self._changes:
             self._base, self._changes = self._base.updated(self._changes), {}
             self._under = self._base.lookup()
@@ -164,7 +166,7 @@ class MapBuilder(Generic[V]):
         self._changes[key] = value
 
     def get(self, key: str) -> V | None:
-        """The value of a key, or None."""
+        """Return the value of a key, or None."""
         found = self._changes.get(key)
         return self._under(key) if found is None else found
 
@@ -181,21 +183,20 @@ class MapBuilder(Generic[V]):
         return self._len
 
     def items(self) -> ItemsView[str, V]:
-        """Keys with their values, in order."""
+        """Return the keys with their values, in order."""
         return self.frozen().items()
 
     def values(self) -> ValuesView[V]:
-        """The values, in order."""
+        """Return the values, in order."""
         return self.frozen().values()
 
 
 _Node = tuple[int, tuple[int, str], "_Node | None", "_Node | None"]
-"""Rank, item, left and right: a leftist heap, whose right spines are short."""
+"""A node of a leftist heap: rank, item, left and right."""
 
 
 class PersistentHeap:
-    """Frozen pairs of a time and a name, of which the earliest is at hand. Adding one and taking out the
-    first cost the logarithm of their number."""
+    """An immutable min-heap of pairs of a time and a name. Adding and removing take logarithmic time."""
 
     __slots__ = ("_root",)
 
@@ -205,21 +206,21 @@ class PersistentHeap:
             self._root = _merged(self._root, (1, item, None, None))
 
     def pushed(self, item: tuple[int, str]) -> "PersistentHeap":
-        """A copy with one more pair."""
+        """Return a copy with one more pair."""
         return self._made(_merged(self._root, (1, item, None, None)))
 
     def without_first(self) -> "PersistentHeap":
-        """A copy without the earliest pair."""
+        """Return a copy without the earliest pair."""
         assert self._root is not None, "it is empty"
         return self._made(_merged(self._root[2], self._root[3]))
 
     @property
     def first(self) -> tuple[int, str] | None:
-        """The earliest pair; None where there is none."""
+        """The earliest pair; None if there is none."""
         return self._root[1] if self._root is not None else None
 
     def until(self, time: int) -> Iterator[tuple[int, str]]:
-        """The pairs of no later time, in no order. Costs nothing for the others."""
+        """Yield the pairs up to a time, in no order, without visiting the later ones."""
         stack = [self._root]
         while stack:
             node = stack.pop()
@@ -234,7 +235,7 @@ class PersistentHeap:
         return made
 
     def __iter__(self) -> Iterator[tuple[int, str]]:
-        """In no order."""
+        """Yield all pairs, in no order."""
         stack = [self._root]
         while stack:
             node = stack.pop()

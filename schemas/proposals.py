@@ -24,13 +24,13 @@ from codeconvoy.schemas.results import Result
 from codeconvoy.schemas.votes import Approval, HeldProposal
 
 IN_GIT = -1
-"""In place of an offset: the content is not on the log, but in the repository."""
+"""The offset of content that is in the repository instead of on the log."""
 NOT_QUEUED = -1
-"""In place of the offset of a queued proposal."""
+"""The offset of the queued record if a proposal was never queued."""
 UNKNOWN_START = -1
-"""In place of the snapshot that a proposal's work began with."""
+"""The starting snapshot of a proposal that has not recorded one."""
 BRANCH_CHANGE = 0
-"""In place of a change's number: the difference from the workspace in which a draft was begun."""
+"""The change number that stands for the difference from the workspace in which a draft was begun."""
 MAX_EDITS = 1_000
 MAX_PROPOSAL_BYTES = 8_000_000
 """The limit of all contents of a proposal together. It leaves room in the record for the other fields."""
@@ -85,7 +85,7 @@ class Edit(_Record, frozen=True, kw_only=True):
     content: bytes | None = None
     """The bytes of the result; None if the base has the same, or if the proposal's commit holds them."""
     strategies: tuple[Strategy, ...] = ()
-    """How a conflict of this file is resolved; empty: by the strategies in `Terms`."""
+    """The strategies for a conflict of this file; empty: those in `Terms`."""
 
 
 class Carried(_Record, frozen=True, kw_only=True):
@@ -108,7 +108,7 @@ class Terms(_Record, frozen=True, kw_only=True):
 
     consistency: Consistency = Consistency.EVENTUAL
     strategies: tuple[Strategy, ...] = ()
-    """How a conflict is resolved, in order."""
+    """The strategies for a conflict, in the order in which they are tried."""
     merger: str = ""
     """The role that merges if the strategy is `semantic`."""
     goal: str = ""
@@ -144,7 +144,7 @@ class Notice(_Record, frozen=True, kw_only=True):
 
 
 class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Proposed"):
-    """What an agent, git or a person wants, made on one snapshot: edits, or a result without edits.
+    """The edits of an agent, git or a person, made on one snapshot; or a result without edits.
 
     Its edits land whole or not at all. It carries all that is needed to decide it.
     """
@@ -192,13 +192,13 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     keeps_own_lines: bool = False
     """The approval has survived a conflict only because the change still adds and removes the same lines."""
     weakened: tuple[CheckFinding, ...] = ()
-    """How the edits weaken tests or the check."""
+    """The ways in which the edits weaken tests or the check."""
     reason: str = ""
     """The author's reason for that, also for findings that only the gate will make."""
 
     @property
     def start(self) -> int:
-        """`began`, or the snapshot of a proposal that did not record it."""
+        """The snapshot that the work began with: `began` or, if that was not recorded, `snapshot`."""
         return self.snapshot if self.began == UNKNOWN_START else self.began
 
     @property
@@ -294,7 +294,7 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """The record holds the edits that a coding agent left in its checkout. Only a person proposes them."""
     session: AgentSession | None = None
     objection: str = ""
-    """Why the draft could not be proposed, as a message to the agent that continues it."""
+    """The reason why the draft could not be proposed, as a message to the agent that continues it."""
     left_out: tuple[LeftOut, ...] = ()
     """Files that the edits of the draft lack."""
     part: DraftPart | None = None

@@ -67,7 +67,7 @@ class Tested(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """One of the values of `TestExecuted.outcome`."""
     detail: str = ""
     cause: str = ""
-    """Why the tests did not pass, in a few words."""
+    """The reason why the tests did not pass, in a few words."""
 
 
 class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Checked"):
@@ -80,7 +80,7 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     reason: str = ""
     """The problem that a preflight has found, or the cause of a failed final check."""
     remedy: str = ""
-    """What to do if `prepare` or the check has failed in a preflight."""
+    """The advice for the user if `prepare` or the check has failed in a preflight."""
     snapshot: int = UNKNOWN_SNAPSHOT
     """The change whose files were checked; -1: it was not recorded."""
     is_red: bool = False
@@ -122,7 +122,7 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """Paths that the job names and that hold no file yet."""
     skipped: tuple[SkippedFile, ...] = ()
     start: str = ""
-    """What the job starts from, and why, for its user."""
+    """A description for the user of the commit that the job starts from, and why."""
     choice: WorkspaceChoice | None = None
     """The chosen workspace; None if the job names its own."""
     has_gate: bool = False
@@ -141,7 +141,7 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     commit: str = ""
     """The commit that was pushed last."""
     number: int = 0
-    """0: there is no pull request yet, or the host is no known forge."""
+    """The number of the pull request; 0: there is none yet, or the host is not a known forge."""
     url: str = ""
     """The page of the pull request. Without a number: the link that the remote printed, if any."""
     is_draft: bool = False
@@ -149,9 +149,9 @@ class PullRequestLink(_Result, frozen=True, kw_only=True):
     jobs: tuple[str, ...] = ()
     """The jobs that the text describes."""
     note: str = ""
-    """What the latest job's user should know, such as a part of the text that was not updated."""
+    """A notice for the latest job's user, such as a part of the text that was not updated."""
     problem: str = ""
-    """Why the latest job could not push the branch or update the pull request, and how to continue."""
+    """The reason why the latest job could not push the branch or update the pull request, and the remedy."""
 
 
 class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Published"):
@@ -177,7 +177,7 @@ class Published(_Result, frozen=True, kw_only=True, tag_field="-type", tag="code
     is_unchecked: bool = False
     """The workspace has a gate, but has never passed its check."""
     pull_request: PullRequestLink | None = None
-    """None: no job of the workspace has asked for one."""
+    """The workspace's pull request; None if no job of the workspace has asked for one."""
 
     @property
     def job_commit(self) -> str:

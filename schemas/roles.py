@@ -9,16 +9,16 @@ CODING_AGENT = "agent"
 
 
 class RoleKind(StrEnum):
-    """What a role may emit."""
+    """The kind of output that a role produces."""
 
     EDIT = "edit"
-    """Edits of the task's files, and edits done again that did not land (`rework`)."""
+    """The role edits the task's files, and reworks edits that did not land."""
     REVIEW = "review"
     """A vote on a file."""
     TEST = "test"
-    """One test file for a file."""
+    """The role writes one test file for a file."""
     MERGE = "merge"
-    """Merged files (`semantic`)."""
+    """The role merges files for the strategy `semantic`."""
     PLAN = "plan"
     """The tasks of a job."""
 
@@ -47,7 +47,7 @@ class Role:
     options: Mapping[str, str] = field(default_factory=dict)
     """The provider's settings, such as `rules`, `base_url` or `argv`."""
     lens: str = "correctness"
-    """What a reviewer looks for."""
+    """The aspect that a reviewer concentrates on."""
     concurrency: int = 4
     """Tasks in flight in one process."""
     next: tuple[NextProvider, ...] = ()

@@ -21,7 +21,7 @@ class _Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class EarlierProposal(_Part, frozen=True, kw_only=True):
-    """What the task proposed in an earlier round."""
+    """A task's proposal from an earlier round."""
 
     proposal: int
     """Offset of the record on `proposals`."""
@@ -44,11 +44,11 @@ class EditWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     also: tuple[str, ...] = ()
     """Further paths that the task may write."""
     writes: tuple[str, ...] = ()
-    """Without a path: globs of the files that the task may write; empty: all."""
+    """Globs of the files that a task without a path may write; empty: all."""
     prepare: str = ""
     """The job's `prepare` command, for the checkout of a coding agent."""
     feedback: tuple[str, ...] = ()
-    """Why earlier rounds were not accepted."""
+    """The reasons why earlier rounds were not accepted."""
     continues: tuple[str, ...] = ()
     """Tasks of earlier jobs whose work this one continues, the latest first."""
     tests: AddedTests | None = None
@@ -84,7 +84,7 @@ class AddTestsWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="cod
     writes: tuple[str, ...]
     """Globs of the files that a coding agent may write."""
     test_directory: str
-    """Where a model or a program puts its one test file."""
+    """The folder in which a model or a program puts its one test file."""
     prepare: str = ""
 
 
@@ -142,7 +142,7 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     paths: tuple[str, ...]
     """Exact paths, which may not exist yet."""
     test_directory: str = ""
-    """Where the files' tests are written: existing ones are imported as well. Empty: no tests."""
+    """The folder of the files' tests, whose existing files are imported as well. Empty: no tests."""
     chooses_workspace: bool = False
     """The job names no workspace. `Task.workspace` is only the first candidate."""
     prepare: str | None = None

@@ -34,7 +34,7 @@ class Ballot(_Part, frozen=True, kw_only=True):
     voter: str
     """A role, or the name of a person."""
     approved: bool | None
-    """None: the voter has failed, and `comments` holds the reason."""
+    """The vote; None if the voter has failed, and `comments` holds the reason."""
     comments: str = ""
     is_arbiter: bool = False
     task_id: str = ""
@@ -45,7 +45,7 @@ class Ballot(_Part, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, comments=comments)
 
     def __str__(self) -> str:
-        """Such as `codex rejected: the last page is lost`."""
+        """Format the ballot, such as `codex rejected: the last page is lost`."""
         verb = {True: "approved", False: "rejected", None: "did not vote"}[self.approved]
         voter = f"arbiter {self.voter}" if self.is_arbiter else self.voter
         return f"{voter} {verb}: {self.comments}" if self.comments else f"{voter} {verb}"

@@ -27,15 +27,15 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=Fal
     """One cause that kept a task from being done."""
 
     reason: str
-    """As it was last reported."""
+    """The text of the latest report."""
     round: int
     """The last round that had it."""
     rounds: int = 1
-    """How many rounds had it."""
+    """The number of rounds that had this cause."""
 
 
 def cause_of(reason: str) -> str:
-    """The reason without the figures that change from one time to the next: equal for equal causes.
+    """Return a reason without the figures that vary, so that equal causes give equal texts.
 
     A number of three digits without a unit stays: it may be an HTTP status.
     """
@@ -49,7 +49,7 @@ def _constant(found: re.Match[str]) -> str:
 
 
 def noted(troubles: tuple[Trouble, ...], reason: str, round_: int) -> tuple[Trouble, ...]:
-    """The troubles of a task after one more report, the latest at the end.
+    """Return the troubles of a task after one more report, the latest last.
 
     A cause counts once in each round: a report that comes twice changes nothing.
     """
@@ -66,7 +66,7 @@ def noted(troubles: tuple[Trouble, ...], reason: str, round_: int) -> tuple[Trou
 
 
 def most_frequent(reasons: Iterable[str]) -> tuple[str, int]:
-    """A reason of the most frequent cause, the first of equals, and how many have it; ("", 0) for none."""
+    """Return the first reason with the most frequent cause, and its count; ("", 0) if there is none."""
     counted, examples = Counter[str](), dict[str, str]()
     for reason in reasons:
         cause = cause_of(reason)

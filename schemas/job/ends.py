@@ -136,7 +136,7 @@ def _name_of(step: Step, unit: Unit) -> str:
 
 
 def _left_changes(step: Step, unit: Unit) -> bool:
-    """Whether a failed unit has changed files, and not taken all of that back."""
+    """Return whether a failed unit has changed files, and has not reverted all of them."""
     states = [step.tasks[task_id] for task_id in (*unit.authors, *unit.tasks)]
     for state in states:
         if state.status is TaskStatus.DONE and isinstance(state.task.work, RevertWork):

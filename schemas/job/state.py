@@ -42,26 +42,26 @@ class TaskStatus(StrEnum):
     DISPATCHED = "dispatched"
     """The task is on its role's queue, or a worker runs it."""
     WAITING = "waiting"
-    """Not dispatched yet: it needs other tasks, or as many agents are working as the job allows."""
+    """The task is not dispatched yet: it needs other tasks, or all agents that the job allows are working."""
     MERGING = "merging"
-    """Files that it edits have changed since its snapshot: a worker merges its proposal."""
+    """A worker merges the task's proposal, because its files have changed since its snapshot."""
     QUEUED = "queued"
-    """Its proposal waits for the gate's check."""
+    """The task's proposal waits for the gate's check."""
     HELD = "held"
-    """Its proposal waits for the tester, the reviewers or the arbiter."""
+    """The task's proposal waits for the tester, the reviewers or the arbiter."""
     LAST_CALL = "last_call"
-    """Its deadline has passed. A result that is stored already is still taken."""
+    """The deadline has passed. A result that is stored already is still taken."""
     HUMAN = "human"
     """The round waits for a person."""
     ASKING = "asking"
-    """Its agent has asked a question, and has ended until there is an answer."""
+    """The task's agent has asked a question, and has ended until there is an answer."""
     VOIDED = "voided"
-    """Its round was given up, which `proposals` has not answered yet."""
+    """The round was given up, and `proposals` has not confirmed that yet."""
     DONE = "done"
     FAILED = "failed"
     CANCELLED = "cancelled"
     SKIPPED = "skipped"
-    """Never dispatched, because a task that it needs has failed."""
+    """The task was never dispatched, because a task that it needs has failed."""
 
     @property
     def is_open(self) -> bool:
@@ -337,7 +337,7 @@ class PrepareRun(_State, frozen=True, kw_only=True):
     task_id: str
     round: int
     reason: str
-    """Why no stored result could be used."""
+    """The reason why no stored result could be used."""
 
 
 class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):

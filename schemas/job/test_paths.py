@@ -13,7 +13,7 @@ _PLAIN_MAX, _SLUG_MAX, _HASH_LENGTH = 120, 100, 12
 
 
 def test_path_for(path: str, test_directory: str) -> str:
-    """The path of the test file that covers `path`, another one for each path.
+    """Return the path of the test file for `path`. No two paths share one.
 
     `docutils/parsers/rst/states.py` in `tests/convoy` gives
     `tests/convoy/test_docutils_parsers_rst_states.py`. A path with other characters than lower-case

@@ -1,4 +1,4 @@
-"""How many of the tests that a job was asked for are on its branch, and why the others are not."""
+"""Counts the requested tests that are on a job's branch, and the causes why others are missing."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -14,12 +14,12 @@ class KeptTests(msgspec.Struct, frozen=True, kw_only=True):
 
     asked: int
     kept: int
-    """On the branch."""
+    """The number of test files on the branch."""
     missing: Mapping[str, int]
     """The others by cause, the most frequent first."""
 
     def __str__(self) -> str:
-        """Such as `12 of 17 kept: no module named torch in the sandbox (4), the tester wrote none (1)`."""
+        """Format the counts, such as `12 of 17 kept: no module named torch (4), tester wrote none (1)`."""
         several = len(self.missing) > 1
         causes = (f"{cause} ({count})" if several else cause for cause, count in self.missing.items())
         return f"{self.kept} of {self.asked} kept" + (f": {', '.join(causes)}" if self.missing else "")

@@ -35,7 +35,7 @@ def dequeue(gate: GateState, task_ids: Collection[str]) -> GateState:
 
 
 def is_in_turn(gate: GateState, stamp: Stamp, head: int) -> bool:
-    """Whether a stamped proposal would land on the tree on which it was stacked.
+    """Return whether a stamped proposal would land on the tree on which it was stacked.
 
     Change numbers alone can't show that: a person's commit or another worker's batch may have taken the
     number of the predecessor.

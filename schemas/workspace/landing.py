@@ -286,7 +286,7 @@ def _stale_reads(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
 
 
 def needs_merge(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
-    """Whether a proposal edits files that have changed since, and may not overwrite them."""
+    """Return whether a proposal edits files that have changed since, and may not overwrite them."""
     return bool(moved_files(workspace, proposed)) and not _may_overwrite(workspace, known, proposed)
 
 
@@ -296,7 +296,7 @@ def moved_files(workspace: Workspace, proposed: Proposed) -> tuple[str, ...]:
 
 
 def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
-    """Whether the file holds what the author found there, or made of it.
+    """Return whether a file has the content that the author started from, or the edited content.
 
     If both have deleted a file, either may have renamed it, which only a merge can tell. Proposals that don't
     record where they began were decided without that merge.
@@ -309,7 +309,7 @@ def _fits(workspace: Workspace, proposed: Proposed, edit: Edit) -> bool:
 
 
 def _may_overwrite(workspace: Workspace, known: Round, proposed: Proposed) -> bool:
-    """Whether the proposal lands over whatever has changed."""
+    """Return whether a proposal may overwrite other changes."""
     merge, conflict = proposed.merge, known.conflict
     if merge is None:
         return strategies_of(workspace, proposed)[:1] == (Strategy.LAST_WRITER_WINS,)

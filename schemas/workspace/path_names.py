@@ -1,4 +1,4 @@
-"""Which names of files and directories are taken in a workspace.
+"""Tracks the names of files and directories that are taken in a workspace.
 
 No path is both a file and a directory, and no new name differs from a present one only in case or in its
 Unicode form: on macOS and Windows both would be one file. Names that clash already in the repository stay.

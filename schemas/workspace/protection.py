@@ -38,7 +38,7 @@ def check_protected(proposed: Proposed) -> None:
 
 
 def must_explain(proposed: Proposed) -> bool:
-    """Whether a proposal goes back to its agent, because it weakens tests after a failed check."""
+    """Return whether a proposal goes back to its agent, because it weakens tests after a failed check."""
     terms, result = proposed.terms, proposed.result
     has_agent = proposed.role != PERSON and not (isinstance(result, Worked) and result.reverts)
     return bool(proposed.weakened) and has_agent and terms.has_failed_check and not terms.was_questioned

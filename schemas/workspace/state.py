@@ -139,7 +139,7 @@ class GateState(_State, frozen=True, kw_only=True):
     """The tests that had failed on the last such tree, if the check writes a report."""
 
     def is_green_at(self, change: int) -> bool:
-        """Whether this change is `green`, and its snapshot has not failed the check since."""
+        """Return whether this change is `green`, and its snapshot has not failed the check since."""
         return self.green == change and self.red != change
 
 

@@ -103,6 +103,12 @@ class KafkaBus(Bus):
         self._clients.clear()
         for client in order:
             await client.close()
+        if self._admin is not None:
+            await asyncio.to_thread(self._drop_admin)
+
+    def _drop_admin(self) -> None:
+        """Destroy the admin client, which blocks. If a thread still uses it, that thread does so later."""
+        self._admin = None
 
     def _client(self) -> AdminClient:
         if self._admin is None:

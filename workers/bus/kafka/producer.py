@@ -2,10 +2,12 @@
 
 An idempotent producer that waits for all replicas in sync. Each record is acknowledged, or reported as not
 acknowledged after `delivery.timeout.ms`, during which librdkafka retries it. Delivery reports come on a
-thread of its own.
+thread of its own. That thread also destroys the client, which blocks until librdkafka's threads have ended.
+A client that is only dropped is destroyed wherever its last reference goes, which may be the event loop.
 """
 
 import asyncio
+import logging
 import threading
 from collections import deque
 from collections.abc import Sequence
@@ -24,6 +26,8 @@ from codeconvoy.workers.bus.protocol import Outgoing, Producer
 _ANY_PARTITION = -1
 _POLL_SECONDS = 0.1
 _FULL_SECONDS = 0.05
+_DESTROY_SECONDS = 5.0
+"""How long `close` waits for the client to be destroyed. After that, the thread goes on by itself."""
 _REFUSALS = (
     KafkaError.MSG_SIZE_TOO_LARGE,
     KafkaError.RECORD_LIST_TOO_LARGE,
@@ -33,6 +37,8 @@ _REFUSALS = (
 )
 """How the broker refuses a record that it will never take as it is. It refuses a whole batch, but a batch of
 several records is smaller than what any topic takes."""
+
+logger = logging.getLogger(__name__)
 
 
 class _Delivery:
@@ -95,13 +101,20 @@ class KafkaProducer(Producer):
         """A topic of each write, so that nobody polls for nothing. An empty one ends the thread."""
         self.client_id: str = settings["client.id"]
         self.is_closed = False
-        self._thread = threading.Thread(target=self._serve, name="kafka-producer", daemon=True)
+        self._clients: list[Client] = []
+        """The current client, and those that it has replaced after a fatal error."""
+        self._is_drained = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="kafka-producer", daemon=True)
         self._thread.start()
 
     @cached_property
     def _producer(self) -> Client:
         """The client is made for the first write: its threads cost CPU even if it writes nothing."""
-        return Client(self._settings)
+        return self._new_client()
+
+    def _new_client(self) -> Client:
+        self._clients.append(client := Client(self._settings))
+        return client
 
     @override
     async def write(self, outputs: Sequence[Outgoing]) -> None:
@@ -127,7 +140,15 @@ class KafkaProducer(Producer):
         if not self.is_closed:
             self.is_closed = True
             self._unserved.put("")
-            await asyncio.to_thread(self._thread.join)
+            await asyncio.to_thread(self._wait_for_thread)
+
+    def _wait_for_thread(self) -> None:
+        self._is_drained.wait()
+        self._thread.join(_DESTROY_SECONDS)
+        if self._thread.is_alive():
+            logger.warning(
+                "producer %s is not closed after %.0f s: going on", self.client_id, _DESTROY_SECONDS
+            )
 
     async def _produce(self, client: Client, output: Outgoing, delivery: _Delivery) -> None:
         while True:
@@ -144,14 +165,25 @@ class KafkaProducer(Producer):
             except BufferError:  # the client's queue is full: wait until some of it is delivered
                 self._unserved.put(output.topic)
                 await asyncio.sleep(_FULL_SECONDS)
+            if self.is_closed:
+                raise BusError("this client is closed")
 
     def _as_error(self, client: Client, problem: KafkaError, topic: str) -> ConvoyError:
         if problem.code() in _REFUSALS:
             return Refused(problem.str())
-        if (problem.fatal() or problem.code() == KafkaError._FATAL) and client is self._producer:
+        is_fatal = problem.fatal() or problem.code() == KafkaError._FATAL
+        if is_fatal and client is self._producer and not self.is_closed:
             # Such a client writes nothing any more. What it had begun its thread still sees to an end.
-            self._producer = Client(self._settings)
+            self._producer = self._new_client()
         return self._complaints.unavailable(problem, f"writing {topic}" if topic else "")
+
+    def _run(self) -> None:
+        try:
+            self._serve()
+        finally:
+            self._is_drained.set()
+        for client in self._clients:
+            client.close()
 
     def _serve(self) -> None:
         """On the thread: serve delivery reports while there are some to come."""

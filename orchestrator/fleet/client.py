@@ -26,7 +26,7 @@ async def write(fleet: Fleet, outputs: Sequence[Outgoing]) -> None:
 
 
 def user_name() -> str:
-    """The name of whoever runs this command, for the logs."""
+    """Return the name of the user who runs this command, for the logs."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):

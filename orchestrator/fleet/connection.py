@@ -38,7 +38,7 @@ from codeconvoy.workers.toolchains.shared_files import read_shared_files
 
 FLEET_FILE = "fleet.json"
 CLIENT = "client"
-"""What a process is that is none of the fleet's: a command."""
+"""The kind of a process that is no part of the fleet, such as a command."""
 START_SECONDS = 30.0
 """How long a process of the fleet waits for an answer of a broker to which a whole fleet connects at once."""
 _SECRET_OPTION = re.compile(r"password|secret|token|\.key\.pem|oauthbearer\.config|jaas", re.IGNORECASE)
@@ -50,7 +50,7 @@ _SECRET_VARIABLE = re.compile(
 
 
 class Connection(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a fleet's broker and Redis are: what fleet.json holds."""
+    """The addresses of a fleet's broker and Redis, as fleet.json holds them."""
 
     kafka: str
     """Bootstrap servers."""
@@ -83,7 +83,7 @@ def connection_file(data: Path, connection: Connection) -> Iterator[None]:
 
 
 def read_connection(data: Path) -> Connection | None:
-    """What fleet.json says; None if no fleet is up that has written it.
+    """Read fleet.json. Return None unless the fleet that has written it is up.
 
     Raises:
         BadInput: it can't be read.
@@ -139,7 +139,7 @@ def kafka_settings(settings: Settings, kafka: str) -> Mapping[str, str]:
 def credentials_of(
     settings: Settings, roles: Mapping[str, Role], environment: Mapping[str, str]
 ) -> Credentials:
-    """The keys that the roles may use, by name.
+    """Return the keys that the roles may use, by name.
 
     Those of the models' vendors are settings; one that a role's option `key` names is
     NAME_API_KEY in the environment.
@@ -151,7 +151,7 @@ def credentials_of(
 def redactor_of(
     settings: Settings, roles: Mapping[str, Role], environment: Mapping[str, str], redis: str
 ) -> Redactor:
-    """What strikes out every secret that a process with these settings holds. `redis` is its URL."""
+    """Return the redactor for every secret that a process with these settings holds. `redis` is its URL."""
     urls = [redis, settings.schema_registry, *environment.values()]
     urls += (one.options.get("base_url", "") for role in roles.values() for _, one in role.by_provider())
     secrets = credentials_of(settings, roles, environment).values()
@@ -167,7 +167,7 @@ def redactor_of(
 
 
 def find_redactor(environment: Mapping[str, str]) -> Redactor:
-    """The same for whoever has no fleet, or has not read its settings yet."""
+    """Return the redactor for a caller that has no fleet, or has not read its settings yet."""
     settings, roles, redis = Settings.model_construct(), dict[str, Role](), ""
     try:
         settings = load_settings()
@@ -179,7 +179,7 @@ def find_redactor(environment: Mapping[str, str]) -> Redactor:
 
 
 def roles_of(settings: Settings) -> Mapping[str, Role]:
-    """The roles of this fleet; those that call a model with its server and the name of its key.
+    """Return the roles of this fleet; those that call a model with its server and the name of its key.
 
     Raises:
         BadInput: the roles file or one of its fields can't be used.
@@ -192,8 +192,8 @@ def roles_of(settings: Settings) -> Mapping[str, Role]:
 
 
 async def check_partitions(bus: Bus, topics: Topics) -> None:
-    """See that the logs have as many partitions as the settings say: with another count a file or a job is
-    looked for where it is not, and found to be absent. Topics that do not exist yet are no fault.
+    """Check that the logs have the partition count of the settings. With another count, a file or a job would
+    be looked for in the wrong partition. Topics that do not exist yet are no fault.
 
     Raises:
         BadInput: a topic has another count, or needs a migration.
@@ -210,8 +210,8 @@ async def check_partitions(bus: Bus, topics: Topics) -> None:
 async def connect(
     settings: Settings, environment: Mapping[str, str], process: str = CLIENT, instance: str = ""
 ) -> AsyncIterator[Fleet]:
-    """The fleet that the settings mean, for a process of this kind and name; its clients are closed at the
-    end.
+    """Yield the fleet that the settings mean, for a process of this kind and name; its clients are closed at
+    the end.
 
     Raises:
         BadInput: a setting or a role can't be used.

@@ -60,7 +60,7 @@ class LogReader:
         self._progress, self._skipped = progress, skipped
 
     async def ends(self, topic: str) -> Mapping[int, int]:
-        """The offset after the last one, of each partition.
+        """Return the offset after the last one, of each partition.
 
         Raises:
             Unavailable: the broker can't be reached.
@@ -71,7 +71,7 @@ class LogReader:
         }
 
     async def records(self, at: TopicPartition, start: int, end: int) -> AsyncIterator[Record]:
-        """The records of a partition with start <= offset < end, in order.
+        """Yield the records of a partition with start <= offset < end, in order.
 
         Raises:
             Unavailable: the log does not go on before `end`: another program has a transaction open, or
@@ -101,7 +101,7 @@ class LogReader:
     async def of_key(
         self, topic: str, key: str, kind: type[R], start: int = 0
     ) -> AsyncIterator[tuple[Record, R]]:
-        """Every record under a key from an offset up to now, in log order.
+        """Yield every record under a key from an offset up to now, in log order.
 
         Raises:
             Unavailable: as `records`.
@@ -114,8 +114,8 @@ class LogReader:
                 yield record, value
 
     async def value(self, record: Record, kind: type[R]) -> R | None:
-        """What a record holds; None for what all folds pass over: garbage for every version, and what an
-        operator has skipped.
+        """Decode a record. Return None for those that all folds skip: garbage for every version, and records
+        that an operator has skipped.
 
         Raises:
             Undecodable: a newer version may be able to read it.
@@ -133,6 +133,6 @@ class LogReader:
 
 
 def reader_of(fleet: Fleet) -> LogReader:
-    """The logs of a fleet; the bus closes its reader."""
+    """Return the logs of a fleet; the bus closes its reader."""
     skipped = partial(skipped_points, fleet.bus, fleet.topics.dead_letters)
     return LogReader(fleet.bus.reader(), fleet.codec, fleet.topics, skipped=skipped)

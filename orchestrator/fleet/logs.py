@@ -29,8 +29,8 @@ _NUMBERS = re.compile(r"\d+")
 
 
 class Unrepeated(logging.Filter):
-    """Lets a message through once in a while only: a client that can't reach its broker says so
-    hundreds of times a second. Messages that differ in numbers alone are the same."""
+    """Lets a message through only once in a while: a client that can't reach its broker logs that hundreds of
+    times a second. Messages that differ only in numbers count as the same."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
@@ -38,7 +38,7 @@ class Unrepeated(logging.Filter):
         self._last: dict[tuple[str, str], float] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """True where the message was not let through within `QUIET_SECONDS`."""
+        """Return whether the message was not let through within `QUIET_SECONDS`."""
         now = self._clock()
         said = (record.name, _NUMBERS.sub("#", record.getMessage()))
         if now - self._last.get(said, -QUIET_SECONDS) < QUIET_SECONDS:
@@ -90,5 +90,5 @@ def _thread_ended(args: threading.ExceptHookArgs) -> None:
 
 
 def kafka_client() -> logging.Logger:
-    """The logger of librdkafka's own messages."""
+    """Return the logger of librdkafka's own messages."""
     return logging.getLogger("codeconvoy.workers.bus.kafka.client")

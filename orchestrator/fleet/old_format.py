@@ -12,7 +12,7 @@ from codeconvoy.workers.bus.protocol import Bus, TopicPartition
 
 _FILE = "migrated.json"
 _OLD_FINGERPRINTS = ("0b9e2852f106d8c7", "803a3b0274b6a897")
-"""Those of the job facts of format 0."""
+"""The fingerprints of the job facts of format 0."""
 _READ_SECONDS = 5.0
 
 

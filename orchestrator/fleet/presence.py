@@ -22,10 +22,10 @@ ANNOUNCE_SECONDS, KEEP_SECONDS = 10.0, 40
 
 
 class Presence(msgspec.Struct, frozen=True):
-    """What a worker announces about its role."""
+    """A worker's announcement of its role."""
 
     servers: tuple[str, ...] = ()
-    """In the order in which they are asked."""
+    """The servers of the role, in the order in which they are asked."""
     assumptions: tuple[str, ...] = ()
     """About the prices of the models that the role names."""
 

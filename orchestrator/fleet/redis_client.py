@@ -20,9 +20,9 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 
 CONNECT_SECONDS = 3.0
 REDIS_SECONDS = 10.0
-"""For one command; a slower Redis is as good as none."""
+"""The timeout of one command. A slower Redis counts as unavailable."""
 REDIS_CONNECTIONS = 32
-"""Of one process."""
+"""The most connections of one process."""
 
 
 class Cancellable(AbstractConnection):
@@ -36,7 +36,7 @@ class Cancellable(AbstractConnection):
     async def send_packed_command(
         self, command: bytes | str | Iterable[bytes], check_health: bool = True
     ) -> None:
-        """Write a command; the cancellation of whoever asks always arrives."""
+        """Write a command. A cancellation of the caller is never lost."""
         task = asyncio.current_task()
         before = task.cancelling() if task is not None else 0
         await super().send_packed_command(command, check_health)
@@ -61,7 +61,7 @@ _CANCELLABLE = {Connection: _Tcp, SSLConnection: _Tls, UnixDomainSocketConnectio
 
 
 def open_redis(url: str) -> Redis:
-    """A client that never has a command executed twice, never waits for ever, and follows a failover.
+    """Create a client that never has a command executed twice, never waits for ever, and follows a failover.
 
     Raises:
         BadInput: it is no URL of a Redis.
@@ -105,7 +105,7 @@ async def check_redis(redis: Redis) -> None:
 
 
 def redis_unavailable(error: Exception) -> Unavailable:
-    """What to tell when Redis failed."""
+    """Return the error to raise if Redis has failed."""
     return unavailable(str(error) or type(error).__name__)
 
 
@@ -135,4 +135,4 @@ _REMEDIES = (
     ("reset by peer", "Check that it runs. If it expects TLS, begin CONVOY_REDIS with rediss://"),
     ("no permissions", "Give its user all commands: redis-cli ACL SETUSER NAME +@all ~* &*"),
 )
-"""What a message of Redis contains, and what helps."""
+"""The remedy for each text that an error of Redis may contain."""

@@ -38,8 +38,8 @@ MAX_KEEP_MEGABYTES = 1_000_000
 
 
 def find_data() -> Path:
-    """The fleet's directory, if none is given: one for a whole git repository, wherever in it a command runs.
-    Two fleets on one repository would publish two histories to one branch."""
+    """Return the fleet's directory, if none is given: one for a whole git repository, wherever in it a
+    command runs. Two fleets on one repository would publish two histories to one branch."""
     here = Path.cwd()
     root = next((one for one in (here, *here.parents) if os.path.exists(one / ".git")), here)
     return Path(DATA_NAME) if root == here else root / DATA_NAME
@@ -133,14 +133,14 @@ class Settings(BaseSettings):
     prefix: Annotated[str, Field(pattern=rf"\A{PREFIX_PATTERN}\z")] = DEFAULT_PREFIX
     """Begins the names of all topics, groups and Redis keys."""
     partitions: Annotated[int, Field(ge=1, le=MAX_PARTITIONS)] = DEFAULT_PARTITIONS
-    """Of every topic, fixed when they are created."""
+    """The partition count of every topic, fixed when the topics are created."""
     roles: Path | None = None
     """A TOML file with roles of one's own."""
     parallel: Annotated[int, Field(ge=0, le=MAX_PARALLEL)] = 0
     """Agents that each worker runs at once, if that is more than its role's `concurrency`."""
     data: Path = Field(default_factory=find_data)
-    """Directory of `convoy up`: logs, a local broker's data, and fleet.json, which says where broker and
-    Redis are where CONVOY_KAFKA and CONVOY_REDIS don't."""
+    """The directory of `convoy up`: logs, a local broker's data, and fleet.json, which holds the addresses of
+    broker and Redis if CONVOY_KAFKA and CONVOY_REDIS are not set."""
     cache: Path = Field(default_factory=lambda: Path.home() / ".cache" / "codeconvoy")
     """Directory for mirrors of repositories, and for a local broker's jars."""
     metrics_port: Annotated[int, Field(ge=0, le=65_535), BeforeValidator(_unless_kubernetes)] = 0
@@ -158,9 +158,9 @@ class Settings(BaseSettings):
     keep_prompts_seconds: Annotated[int, Field(ge=0, le=MAX_KEEP_SECONDS)] = KEEP_SECONDS
     """How long what models were asked and answered is kept in Redis; 0: not at all."""
     keep_prompts_megabytes: Annotated[int, Field(ge=1, le=MAX_KEEP_MEGABYTES)] = KEEP_MEGABYTES
-    """Of Redis that it may take, the oldest goes first."""
+    """The size limit of those conversations in Redis. The oldest are removed first."""
     unsandboxed: bool = False
-    """Of the runner: run agents' tests also if there is no sandbox, or one of its limits can't be set."""
+    """Run agents' tests even if there is no sandbox, or one of its limits can't be set."""
     sandbox_paths: Annotated[tuple[_ShownPath, ...], NoDecode, _split_at(":,")] = ()
     """Further files and directories that sandboxes show, read-only."""
     sandbox_variables: Annotated[tuple[_Variable, ...], NoDecode, _split_at(",")] = Field((), repr=False)
@@ -189,10 +189,10 @@ class Settings(BaseSettings):
     """The kind of that key, as git's `gpg.format`."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     otel_endpoint: Annotated[str, Field(pattern=r"\A(https?://\S+)?\z", repr=False)] = ""
-    """URL of an OpenTelemetry collector that takes OTLP over HTTP; empty: no spans are told."""
+    """The URL of an OpenTelemetry collector that takes OTLP over HTTP; empty: no spans are recorded."""
     openai_api_key: SecretStr | None = Field(None, validation_alias=_vendor("OPENAI_API_KEY"))
     openai_base_url: str = Field("", validation_alias=_vendor("OPENAI_BASE_URL"))
-    """Of any server that speaks OpenAI's API; empty: OpenAI's own."""
+    """The URL of any server with OpenAI's API; empty: OpenAI's own."""
     anthropic_api_key: SecretStr | None = Field(None, validation_alias=_vendor("ANTHROPIC_API_KEY"))
     anthropic_base_url: str = Field("", validation_alias=_vendor("ANTHROPIC_BASE_URL"))
     anthropic_auth_token: SecretStr | None = Field(None, validation_alias=_vendor("ANTHROPIC_AUTH_TOKEN"))
@@ -203,7 +203,7 @@ class Settings(BaseSettings):
     """Lines of `Name: value`, sent with every request."""
     google_gemini_base_url: str = Field("", validation_alias=_vendor("GOOGLE_GEMINI_BASE_URL"))
     gemini_api_key: SecretStr | None = Field(None, validation_alias=_vendor("GEMINI_API_KEY"))
-    """For Gemini CLI."""
+    """The key for Gemini CLI."""
     gate_checks: Annotated[int, Field(ge=1, le=64)] = 1
     """Checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS
@@ -265,7 +265,7 @@ class Settings(BaseSettings):
 
 
 def load_settings(**given: object) -> Settings:
-    """The settings: what is given (options of the command line) over the environment.
+    """Return the settings: what is given (options of the command line) over the environment.
 
     Raises:
         BadInput: a value can't be used; the field is its environment variable, and the value,

@@ -27,14 +27,14 @@ if TYPE_CHECKING:
 SERVICE = "codeconvoy"
 TRACES_PATH = "/v1/traces"
 EXPORT_SECONDS = 5.0
-"""For one request to the collector, with its retries."""
+"""The timeout of one request to the collector, with its retries."""
 END_SECONDS = 3.0
-"""For what is still to be sent when a process ends."""
+"""How long a process that ends waits for its remaining spans to be sent."""
 
 
 @contextmanager
 def tracing(settings: Settings, process: str, instance: str) -> Iterator[Tracing]:
-    """The tracing of one process, as the settings say. What is left is sent at the end.
+    """Set up the tracing of one process from the settings. Send the remaining spans at the end.
 
     Raises:
         BadInput: it is on, and the SDK is not installed.
@@ -57,7 +57,7 @@ def tracing(settings: Settings, process: str, instance: str) -> Iterator[Tracing
 
 @contextmanager
 def exporting(exporter: "SpanExporter", process: str, instance: str) -> Iterator[Tracing]:
-    """The tracing of one process, to this exporter."""
+    """Yield the tracing of one process, to this exporter."""
     from opentelemetry.sdk.resources import Resource
     from opentelemetry.sdk.trace import TracerProvider
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
@@ -85,7 +85,7 @@ class Traced(logging.Filter):
     """Gives each log record, as `trace`, the ids of the span in which it was logged, if there was one."""
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """True: nothing is held back."""
+        """Let every record through."""
         told = get_current_span().get_span_context()
         record.trace = f" trace_id={told.trace_id:032x} span_id={told.span_id:016x}" if told.is_valid else ""
         return True

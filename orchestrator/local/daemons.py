@@ -39,8 +39,8 @@ logger = logging.getLogger(__name__)
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports on 127.0.0.1 that nobody listened on just now. Another process may take one before
-    its user does; a service that finds its port taken says so in its log and ends."""
+    """Return ports on 127.0.0.1 that are free now. Another process may take one first; a service that finds
+    its port taken logs that and ends."""
     sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
     try:
         return [int(held.getsockname()[1]) for held in sockets]
@@ -50,20 +50,21 @@ def free_ports(count: int) -> list[int]:
 
 
 class _Note(msgspec.Struct, frozen=True):
-    """Which process a daemon is. A pid alone may be another's by the time that this is read."""
+    """The identity of a daemon's process. A pid alone may belong to another process by the time it is
+    read."""
 
     name: str
     pid: Annotated[int, msgspec.Meta(ge=1)]
     parent: int
-    """The pid of who started it; the system gives it another parent when that one ends."""
+    """The pid of the process that started the daemon. If that ends, the system assigns another parent."""
     started: float
-    """In seconds since the machine was booted, which no change of the clock moves."""
+    """The start in seconds since the machine was booted, which no change of the clock moves."""
     command: tuple[str, ...]
-    """As the system shows it: a Redis gives itself another than it was started with."""
+    """The command as the system shows it. Redis changes its own after it has started."""
 
 
 def note_beside(log: Path) -> Path:
-    """The file that says which process writes this log."""
+    """Return the file that identifies the process which writes this log."""
     return log.with_suffix(".pid")
 
 
@@ -95,7 +96,7 @@ def end_left_over(log: Path, seconds: float = STOP_SECONDS) -> None:
 
 
 def _look(name: str, process: psutil.Process) -> _Note | None:
-    """What there is to say of a process that runs; None for one that has ended, or may not be seen.
+    """Identify a running process. Return None if it has ended, or may not be inspected.
 
     Also for one that the kernel is just starting or ending: it has no command line for a moment.
     """
@@ -212,7 +213,7 @@ class Daemon:
             raise
 
     def describe_end(self) -> str:
-        """How it ended, with the cause from its log; empty while it runs."""
+        """Return how it ended, with the cause from its log; empty while it runs."""
         if self._process is None or (status := self._process.poll()) is None:
             return ""
         return "it " + describe_exit(status, lambda: f"{cause_in(self._read_log())} (see {self.log})")
@@ -233,7 +234,7 @@ class Daemon:
             raise Unavailable(self.name, reason, failed.remedy) from failed
 
     def _read_log(self) -> str:
-        """The end of what it has logged since its latest start."""
+        """Return the end of what it has logged since its latest start."""
         try:
             with self.log.open("rb") as log:
                 log.seek(max(self._logged_before, self.log.stat().st_size - _CAUSE_BYTES))
@@ -265,7 +266,7 @@ class Daemon:
             os.killpg(pid, number)
 
     def _note(self) -> bool:
-        """Write which process it is, whole or not at all; False where that can't be told (yet)."""
+        """Write the identity of the process atomically. Return False if it can't be determined yet."""
         if (pid := self.pid) is None:
             return False
         # It was not waited for, so nobody else has its pid.

@@ -22,7 +22,7 @@ _SERVICE_FILE = re.compile(
     r"logs|(server|log4j2)\.properties|java\.options|.+\.(jsa|rdb)|dump\.unreadable"
     r"|(kafka|redis)\.(pid|log|log\.1)"
 )
-"""What a local Kafka and Redis write into their folders."""
+"""The names of the files that a local Kafka and Redis write into their folders."""
 
 
 def create_data(data: Path) -> None:

@@ -39,7 +39,7 @@ _ENTRY_NAMES = {
 }
 _LOG_NAME = re.compile(r"((core|workers)-\d+|own-fleet|kafka|redis)\.log")
 _FLEETS = "fleets"
-"""In the cache. Each running local fleet holds the lock of a file here."""
+"""A folder in the cache. Each running local fleet holds the lock of a file there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class StoredPart:
 
 @dataclass(frozen=True, slots=True)
 class CacheNeeds:
-    """What must stay in the cache."""
+    """The entries that must stay in the cache."""
 
     since: float = float("inf")
     """All that was used from this time on, in seconds since the epoch."""

@@ -32,10 +32,10 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.disk_space import find_full_disk
 
 START_SECONDS = 600.0
-"""For a broker and the processes to start, and to fold the logs."""
+"""How long the broker and the processes may take to start, and to fold the logs."""
 STOP_SECONDS = 120.0
 LOCK = "own-fleet.lock"
-"""In the fleet's directory. Locked from before a fleet on demand starts until it has ended."""
+"""A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
 _POLL_SECONDS = 0.1
 _QUIET_SECONDS = 30.0
 
@@ -47,7 +47,8 @@ class LeaseRequest(msgspec.Struct, frozen=True):
 
     components: tuple[str, ...]
     environment: dict[bytes, bytes]
-    """For components that don't run yet: a second terminal may have other keys and another PATH."""
+    """The environment for components that don't run yet. A second terminal may have other keys and another
+    PATH."""
     job_id: str = ""
     """A job that keeps the fleet running after the command has ended."""
 
@@ -63,7 +64,8 @@ class LeaseGrant(msgspec.Struct, frozen=True):
 
 @contextmanager
 def socket_address(data: Path) -> Iterator[str]:
-    """The address of the fleet's socket. Its real path may exceed the 107 bytes that an address can have."""
+    """Return the address of the fleet's socket. Its real path may exceed the 107 bytes that an address can
+    have."""
     directory = os.open(data, os.O_RDONLY)
     try:
         short = Path(f"/proc/self/fd/{directory}")

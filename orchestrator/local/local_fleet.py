@@ -43,17 +43,17 @@ from codeconvoy.workers.roles.start_check import check_models
 from codeconvoy.workers.store.partition_state import LIVE
 
 EMBEDDED_PARTITIONS = 4
-"""What librdkafka's mock cluster gives every topic."""
+"""The partition count that librdkafka's mock cluster gives every topic."""
 COMPOSE = Path(__file__).resolve().parents[2] / "deploy" / "compose.yaml"
-"""In a checkout; an installed wheel has none."""
+"""The compose file of a source checkout. An installed wheel has none."""
 PLACES = (Path(), Path("fleet"))
-"""Where under the directory that it has to itself a fleet is: `convoy up`, the demo."""
+"""The places of a fleet below a directory of its own: that of `convoy up`, and the demo's."""
 
 
 async def choose_roles(
     known: Mapping[str, Role], credentials: Credentials, wanted: str | None
 ) -> tuple[tuple[str, ...], Mapping[str, BadInput], tuple[str, ...]]:
-    """The roles to start, why each other one is left out, and what could not be told of a model.
+    """Return the roles to start, why each other one is left out, and what could not be checked about a model.
 
     Args:
         wanted: names of roles, separated by commas; None: all that can run.
@@ -82,7 +82,7 @@ async def choose_roles(
 
 
 def _reason_against(role: Role, credentials: Credentials) -> BadInput | None:
-    """Why a role can't be done here; None if it can."""
+    """Return why a role can't be done here; None if it can."""
     try:
         check_role(role, credentials)
     except BadInput as bad:
@@ -93,7 +93,7 @@ def _reason_against(role: Role, credentials: Credentials) -> BadInput | None:
 def fleet_services(
     data: Path, roles: Sequence[str], workers: int, *, separate: bool = False
 ) -> list[Service]:
-    """The processes of a fleet: one for all that decides, and `workers` with a worker of each role.
+    """Return the processes of a fleet: one for all that decides, and `workers` with a worker of each role.
 
     They are two at least, so that a merge or a parser that computes never holds up what decides. With
     `separate` each component has a process of its own.
@@ -125,7 +125,7 @@ def _command(arguments: tuple[str, ...], instance: str, port: int) -> Sequence[s
 def child_environment(
     settings: Settings, connection: Connection, environment: Mapping[str, str] = os.environ
 ) -> Mapping[str, str]:
-    """The environment of the fleet's processes: the user's own, and where broker and Redis are."""
+    """Return the environment of the fleet's processes: the user's own, and where broker and Redis are."""
     return {
         "CONVOY_OWN_MACHINE": "true",
         **environment,
@@ -141,7 +141,7 @@ def child_environment(
 
 
 def service_paths(settings: Settings) -> ServicePaths:
-    """The directories and files of this fleet's broker and Redis."""
+    """Return the directories and files of this fleet's broker and Redis."""
     compose = COMPOSE if COMPOSE.is_file() else None
     return ServicePaths(settings.data.resolve(), settings.cache.resolve(), compose)
 
@@ -213,7 +213,7 @@ async def is_projected(fleet: Fleet) -> bool:
 
 
 def settings_at(settings: Settings, connection: Connection) -> Settings:
-    """The settings, with broker and Redis where they really are."""
+    """Return the settings, with broker and Redis where they really are."""
     return settings.model_copy(
         update={
             "kafka": connection.kafka,

@@ -32,7 +32,7 @@ from codeconvoy.orchestrator.processes.stop_signals import on_signals
 
 _POLL_SECONDS = 0.1
 _RECOVER_SECONDS = 60.0
-"""For an unhealthy process to recover, before a command that waits for it gets its problems as an error."""
+"""How long an unhealthy process may take to recover, before a waiting command fails with its problems."""
 _MAX_REQUEST_BYTES = 16 * 2**20
 
 FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[None, None, None]]
@@ -148,7 +148,7 @@ class OnDemandFleet:
             self._children |= dict.fromkeys(components, child)
 
     async def _try_grant(self, fleet: Fleet, children: Sequence[Child], began: float) -> LeaseGrant | None:
-        """The answer to a request for these processes; None while they start."""
+        """Return the answer to a request for these processes; None while they start."""
         running = frozenset(self._children)
         for child in children:
             if child.state is State.CRASH_LOOP:

@@ -40,13 +40,13 @@ class ChosenBroker:
     kind: Literal["given", "docker", "local", "embedded"]
     bootstrap: str
     sentence: str
-    """What was chosen and what that means, for the user."""
+    """The choice and its consequences, as a sentence for the user."""
     service: _Stoppable | None = None
     """None: it is not ours to stop."""
 
     @property
     def embedded(self) -> bool:
-        """Whether the bus has to be told so (`KafkaBus(embedded=True)`)."""
+        """Whether the bus needs `KafkaBus(embedded=True)`."""
         return self.kind == "embedded"
 
     def stop(self) -> None:
@@ -72,7 +72,7 @@ class ChosenRedis:
 
 @dataclass(frozen=True, slots=True)
 class ServicePaths:
-    """Where services may write, and what they are started from."""
+    """The directories that services may write to, and the files that they are started from."""
 
     data: Path
     """A directory of this fleet."""

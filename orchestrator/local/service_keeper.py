@@ -23,7 +23,7 @@ class Restartable(Protocol):
     """A service that this process has started."""
 
     def describe_end(self) -> str:
-        """How it ended, and why; empty while it runs."""
+        """Return how it ended, and why; empty while it runs."""
         ...
 
     def answers(self, seconds: float) -> bool:
@@ -44,11 +44,12 @@ class KeeperTimes:
     """Times of a keeper, in seconds."""
 
     look: float = 0.5
-    """Between two looks at the process."""
+    """The interval between two checks of the process."""
     looks_per_probe: int = 20
     answer: float = 5.0
     unanswered: int = 12
-    """After so many probes in a row a service hangs. Counting them leaves out the time of a stopped fleet."""
+    """A service counts as hanging after this many unanswered probes in a row. Counting probes leaves out the
+    time for which the fleet was stopped."""
     restart: Pauses = (0.5, 10.0)
 
 
@@ -114,7 +115,7 @@ class ServiceKeeper:
 def keeping(
     services: Mapping[str, object], data: Path, folders: Sequence[Path], say: Callable[[str], None]
 ) -> Iterator[None]:
-    """Keep those of the services running that can be restarted, and `say` what happens to them and the disks.
+    """Keep the services running that can be restarted. Report events of services and disks to `say`.
 
     Args:
         services: by the name that users know.

@@ -122,12 +122,12 @@ def _listens(port: int) -> bool:
 
 
 def _escaped(path: Path) -> str:
-    """A path as the value of a Java properties file, which is not read as UTF-8."""
+    """Return a path as the value of a Java properties file, which is not read as UTF-8."""
     return json.dumps(str(path))[1:-1]
 
 
 def _new_id() -> str:
-    """A random id of 22 characters, which Kafka reads as a UUID in base64."""
+    """Return a random id of 22 characters, which Kafka reads as a UUID in base64."""
     return uuid.uuid4().hex[:22]
 
 
@@ -218,11 +218,11 @@ class LocalKafka:
         return _listens(self.port) and kafka_answers(client, seconds)
 
     def describe_end(self) -> str:
-        """How it ended, with the cause from its log; empty while it runs."""
+        """Return how it ended, with the cause from its log; empty while it runs."""
         return self._daemon.describe_end()
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
-        """Start the same broker again. Its configuration is not written anew: a full disk would cut it."""
+        """Start the same broker again. Its configuration is not rewritten: a full disk would truncate it."""
         self._daemon.restart(lambda: is_given_up() or self.answers(), JAVA_SECONDS)
 
     def stop(self) -> None:
@@ -313,7 +313,7 @@ class EmbeddedKafka:
         return True
 
     def describe_end(self) -> str:
-        """How it ended; empty while it runs."""
+        """Return how it ended; empty while it runs."""
         status = self._process.poll() if self._process is not None else None
         return "" if status is None else "it " + describe_exit(status, lambda: "see the fleet's output")
 
@@ -366,7 +366,7 @@ class LocalRedis:
         return redis_answers(self.url, seconds)
 
     def describe_end(self) -> str:
-        """How it ended, with the cause from its log; empty while it runs."""
+        """Return how it ended, with the cause from its log; empty while it runs."""
         return self._daemon.describe_end()
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:

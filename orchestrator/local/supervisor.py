@@ -36,7 +36,7 @@ class Service:
     command: Callable[[int], Sequence[str]]
     """The argument vector, given the port at which it shall serve its status."""
     log: Path
-    """What it writes is appended here."""
+    """The file to which the output of the process is appended."""
     stage: int = 0
     """Lower stages drain first."""
 
@@ -51,22 +51,22 @@ class Patience:
     holds: float = 60.0
     """A process that ran so long has held: the next pause is the shortest again."""
     drain: float = 20.0
-    """What one stage may take to end after SIGTERM, before SIGKILL."""
+    """How long one stage may take to end after SIGTERM, before SIGKILL."""
     loop: int = 3
-    """So many ends in a row without holding are called a crash loop."""
+    """This many early exits in a row count as a crash loop."""
     hangs: float = 30.0
     """A process that hangs, or does not answer, for so long is ended."""
 
 
 class State(StrEnum):
-    """Where a process stands."""
+    """The state of a process."""
 
     STARTING = "starting"
-    """It runs, and its status endpoint has not answered yet."""
+    """The process runs, and its status endpoint has not answered yet."""
     RUNNING = "running"
     UNHEALTHY = "unhealthy"
     WAITING = "waiting"
-    """It ended, and is started again after a pause."""
+    """The process has ended, and is started again after a pause."""
     CRASH_LOOP = "crash loop"
     DRAINING = "draining"
     STOPPED = "stopped"
@@ -98,7 +98,7 @@ def stop_or_hurry(stop: asyncio.Event, hurry: asyncio.Event) -> None:
 
 
 class Supervisor:
-    """Keeps services running until it is told to stop."""
+    """Keeps services running until it is asked to stop."""
 
     def __init__(
         self,
@@ -275,7 +275,7 @@ class Supervisor:
 
 
 def _last_line(log: Path) -> str:
-    """The last line of a log that is not empty."""
+    """Return the last line of a log that is not empty."""
     with log.open("rb") as file:
         file.seek(max(0, log.stat().st_size - _LOG_TAIL_BYTES))
         lines = file.read().decode(errors="replace").split("\n")

@@ -35,7 +35,7 @@ class Access:
     """Topics that it reads without a group."""
     writes: tuple[str, ...] = ()
     creates_all: bool = False
-    """It creates the topics that are missing, also those of other processes."""
+    """The process creates the missing topics, also those of other processes."""
 
     @property
     def topics(self) -> tuple[str, ...]:
@@ -44,9 +44,8 @@ class Access:
 
 
 def access_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str, Access]:
-    """What each process reads and writes, by its name: `orchestrator`, `projector`, `detector`, a role, or
-    `submitter`.
-    """
+    """Return the topics that each process reads and writes, by its name: `orchestrator`, `projector`,
+    `detector`, a role, or `submitter`."""
     letters, tasks = (topics.dead_letters,), {role: topics.tasks(role) for role in (*SERVICE_ROLES, *roles)}
     mergers = (MERGE_ROLE, *(name for name, role in roles.items() if role.kind is RoleKind.MERGE))
     return {
@@ -103,7 +102,7 @@ async def prepare_topics(fleet: Fleet, processes: Collection[str]) -> None:
 
 
 def standing_topics(fleet: Fleet) -> set[str]:
-    """The topics that a fleet always has. Any other queue is created by its first worker or task."""
+    """Return the topics that a fleet always has. Any other queue is created by its first worker or task."""
     # The detector has no right to create the queues that it writes to.
     written = access_by_process(fleet.topics, fleet.roles)["detector"].writes
     return {*(one.name for one in fleet.topics.settings(SERVICE_ROLES)), *written}

@@ -76,12 +76,12 @@ class Component:
     stage: int
     """Lower stages drain first."""
     healths: Mapping[str, Health]
-    """Of its engines, by the name that their metrics have."""
+    """The health of each engine, by the name in its metrics."""
     start: Callable[[], Awaitable[Engine]]
     """Makes what it runs. Raises BadInput if its role can't be done as it is declared."""
 
     def problems(self) -> tuple[str, ...]:
-        """Why it is not healthy; empty if it is."""
+        """Return why it is not healthy; empty if it is."""
         found = {name: health.problems() for name, health in self.healths.items()}
         return tuple(f"{name}: {problem}" for name, problems in found.items() for problem in problems)
 
@@ -120,7 +120,7 @@ class ComponentMaker:
         return GateMetrics(self._registry)
 
     def make(self, kind: str, role: str = "") -> Component:
-        """The component of a kind: a name of `FOLDS`, or `worker` and its role.
+        """Make the component of a kind: a name of `FOLDS`, or `worker` and its role.
 
         Raises:
             BadInput: there is no such kind or role.
@@ -142,7 +142,7 @@ class ComponentMaker:
         return Component(kind, FOLDS[kind], healths, start)
 
     async def listen(self, stop: asyncio.Event) -> None:
-        """Notify the workers of the process of what has changed, until told to stop."""
+        """Notify the workers of this process of changes, until `stop` is set."""
         await _beside(partial(self._fleet.change_feed().listen, self._waiters), stop)
 
     def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
@@ -157,7 +157,7 @@ class ComponentMaker:
         return partial(_restarting, name, make, health, self._fleet.redact)
 
     def _observer(self, name: str) -> Observer[Any] | None:
-        """What follows the states of the fold of this name."""
+        """Return the observer of the fold of this name, if it has one."""
         if name == WORKSPACES:
             return ChangePublisher(self._fleet.change_feed().publish)
         if name == Detector.name:
@@ -183,7 +183,8 @@ class ComponentMaker:
         return partial(run_all, [pool, chain.watch, partial(announce, fleet, role)])
 
     def _chain(self, agent_id: str) -> Chain:
-        """The safeguards around the model calls of a worker. Prompts and replies are kept if wanted."""
+        """Return the safeguards around the model calls of a worker. Prompts and replies are kept if
+        wanted."""
         fleet = self._fleet
         return Chain(
             fleet.redis,
@@ -216,7 +217,7 @@ class ComponentMaker:
         return partial(_restarting, role, make, health, fleet.redact)
 
     def _context(self, name: str, group: str, health: Health) -> EngineContext:
-        """The surroundings of an engine whose metrics have this name."""
+        """Return the surroundings of an engine whose metrics have this name."""
         fleet = self._fleet
         return EngineContext(
             bus=fleet.bus,
@@ -232,7 +233,7 @@ class ComponentMaker:
 
 
 def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
-    """What the engines of a component fold, by the name of their metrics."""
+    """Return the folds of a component's engines, by the name in their metrics."""
     codec, topics = fleet.codec, fleet.topics
     if kind == "orchestrator":
         submissions = Submissions(codec, topics, fleet.roles)
@@ -279,7 +280,7 @@ async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
 
 
 async def _beside(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
-    """Do work that never ends by itself until told to stop."""
+    """Run endless work until `stop` is set."""
     running, stopped = asyncio.ensure_future(work()), asyncio.ensure_future(stop.wait())
     both: set[asyncio.Future[Any]] = {running, stopped}
     try:

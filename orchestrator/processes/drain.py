@@ -12,15 +12,16 @@ from types import CoroutineType
 from codeconvoy.workers.engine.handler import GRACE_SECONDS
 
 SLOW_SECONDS = 15.0
-"""After so long in a drain the process says what it waits for."""
+"""After this time in a drain, the process logs what it waits for."""
 LONGEST_SECONDS = 60.0
-"""After so long it says so of its threads, and ends with status 1. Nothing is lost by that: whoever starts
-next goes on from the last commit, as after any crash."""
+"""After this time the process logs its threads, and ends with status 1. Nothing is lost by that: the next
+process goes on from the last commit, as after any crash."""
 logger = logging.getLogger(__name__)
 
 
 def begin_drain(stop: asyncio.Event, slow: float = SLOW_SECONDS, longest: float = LONGEST_SECONDS) -> None:
-    """On the event loop: tell everybody to stop, and see that the process has ended in `longest` seconds."""
+    """Stop all components, and make sure that the process ends within `longest` seconds. Call it on the event
+    loop."""
     if stop.is_set():
         return
     stop.set()
@@ -41,7 +42,8 @@ def _tell_what_is_left(seconds: float) -> None:
 
 
 def _awaits(awaited: object) -> Iterator[str]:
-    """The functions that wait for each other, the outermost first, each with the line that it is at."""
+    """Return the functions that wait for each other, the outermost first, each with the line that it is
+    at."""
     while isinstance(awaited, CoroutineType):
         frame = awaited.cr_frame
         yield f"{awaited.__qualname__}:{frame.f_lineno if frame is not None else '?'}"

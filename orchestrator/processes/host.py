@@ -32,11 +32,11 @@ class _Hosted:
 
     component: Component
     engine: Engine | None = None
-    """Made and not running yet."""
+    """The engine that was made and does not run yet."""
     is_running: bool = False
-    """Made and not failed since."""
+    """The component was made and has not failed since."""
     stop: asyncio.Event = field(default_factory=asyncio.Event)
-    """Of the present run: a component also stops its own engines when one of them fails."""
+    """The event that stops the current run. A component also stops its own engines if one of them fails."""
     draining: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -68,7 +68,7 @@ class Host:
                 one.engine, one.is_running = outcome, True
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Keep all components running until told to stop, then drain them stage by stage.
+        """Keep all components running until asked to stop, then drain them stage by stage.
 
         Raises:
             Exception: the last one that ran has failed.
@@ -137,8 +137,8 @@ def _reason(error: Exception) -> str:
 
 
 def collect_rarely() -> None:
-    """Have Python's garbage collector run rarely. The states in memory are many, live long, and hold no
-    cycles: looking through them at Python's usual rate takes a third of a projector's time."""
+    """Make Python's garbage collector run rarely. The states in memory are many, live long, and hold no
+    cycles: scanning them at Python's usual rate takes a third of a projector's time."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(*COLLECT_AFTER)

@@ -31,7 +31,7 @@ class Figures:
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """What a process reported about itself."""
+    """The status that a process has reported about itself."""
 
     problems: tuple[str, ...] = ()
     hanging: tuple[str, ...] = ()
@@ -69,7 +69,7 @@ def _probe(port: int) -> Probe | None:
 
 
 def _get(port: int, path: str) -> bytes:
-    """The body, also of a 503, which says that the process is not healthy."""
+    """Return the body, also of a 503, which means that the process is not healthy."""
     try:
         with _open(f"http://127.0.0.1:{port}/{path}", timeout=PROBE_SECONDS) as answer:
             body: bytes = answer.read(MAX_BYTES)

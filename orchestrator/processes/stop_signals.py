@@ -21,7 +21,7 @@ def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> Abstract
 
 @contextmanager
 def handling_signals(calls: Mapping[int, Callable[[], object]]) -> Iterator[None]:
-    """On the event loop: make the call of each signal. If one came, they are ignored after the block.
+    """Handle each signal with its call, on the event loop. If one came, they are ignored after the block.
 
     Not by `loop.add_signal_handler`: when its loop closes, the next signal kills a process that has drained.
     """

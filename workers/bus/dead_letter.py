@@ -19,7 +19,7 @@ SCAN_BATCH = 1_000
 def dead_letter(
     codec: Codec, topic: str, record: Record, reason: str, detail: str, attempts: int, service: str, now: int
 ) -> Outgoing:
-    """The dead letter of a record. `detail` is cut to 2,000 characters, and may hold what is none."""
+    """Return the dead letter of a record. `detail` is cut to 2,000 characters, and may hold what is none."""
     letter = DeadLetter(
         topic=record.topic,
         partition=record.partition,
@@ -42,7 +42,7 @@ def dead_letter(
 
 
 def skip_mark(dead_letters: str, topic: str, partition: int, offset: int) -> Outgoing:
-    """The mark that `convoy dlq skip` appends."""
+    """Return the mark that `convoy dlq skip` appends."""
     point = f"{topic}/{partition}/{offset}"
     return Outgoing(dead_letters, point, b"", {SKIP: point.encode()})
 
@@ -65,19 +65,19 @@ class SkipMarks:
 
 
 async def skipped_points(bus: Bus, dead_letters: str) -> set[tuple[str, int, int]]:
-    """All (topic, partition, offset) that operators have skipped."""
+    """Return all (topic, partition, offset) that operators have skipped."""
     return await SkipMarks(bus, dead_letters).read()
 
 
 async def all_letters(bus: Bus, dead_letters: str) -> list[Record]:
-    """Every record of the dead-letters topic, partition by partition."""
+    """Yield every record of the dead-letters topic, partition by partition."""
     return [record async for records in _letters(bus, dead_letters, {}) for record in records]
 
 
 async def _letters(
     bus: Bus, dead_letters: str, positions: dict[TopicPartition, int]
 ) -> AsyncIterator[Sequence[Record]]:
-    """The records from these positions on, some at a time. The positions move on with them."""
+    """Yield the records from these positions on, some at a time. The positions move on with them."""
     reader = bus.reader()
     try:
         count = (await bus.partition_counts([dead_letters])).get(dead_letters, 0)

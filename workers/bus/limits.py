@@ -14,12 +14,13 @@ _BATCH_OVERHEAD = 512
 
 
 def key_bytes(key: str) -> bytes:
-    """A key as it is on the log. A key that was not UTF-8 when it was read comes back byte for byte."""
+    """Return a key as it is on the log. A key that was not UTF-8 when it was read comes back byte for
+    byte."""
     return key.encode("utf-8", "surrogateescape")
 
 
 def key_text(key: bytes | None) -> str:
-    """A key as a record carries it: none is the empty key; bytes that are not UTF-8 become lone
+    """Return a key as a record carries it: none is the empty key; bytes that are not UTF-8 become lone
     surrogates, so that a foreign record can neither crash a reader nor lose its key."""
     return "" if key is None else key.decode("utf-8", "surrogateescape")
 

@@ -52,7 +52,7 @@ class Outgoing(msgspec.Struct, frozen=True, gc=False):
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """What a group has committed for a partition: the next offset to read, and its metadata."""
+    """The commit of a group for a partition: the next offset to read, and its metadata."""
 
     offset: int
     """The next offset to read."""
@@ -61,7 +61,7 @@ class Committed:
 
 
 class RebalanceListener(Protocol):
-    """What a consumer is told about its partitions, in order, while it polls or closes.
+    """The callbacks for a consumer's partitions. They are called in order, while it polls or closes.
 
     The bus waits for each of these before it goes on, so that `revoked` can still commit.
     """
@@ -94,7 +94,7 @@ class Consumer(Protocol):
         return False
 
     async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
-        """The next records, at most so many, waiting at most `timeout` seconds for the first.
+        """Return the next records, at most so many, waiting at most `timeout` seconds for the first.
         Rebalances happen in here.
 
         Raises:
@@ -107,13 +107,13 @@ class Consumer(Protocol):
         ...
 
     async def positions(self) -> Mapping[TopicPartition, int]:
-        """For each assigned partition the next offset to be read: past offsets that hold no record, such as
-        the markers of transactions that other programs make."""
+        """Return the next offset to read for each assigned partition. It is past offsets that hold no record,
+        such as the markers of other programs' transactions."""
         ...
 
     async def lag(self) -> Mapping[TopicPartition, int]:
-        """For each assigned partition about how many records are left to be read: a figure to look at, from
-        what the client last heard of the partition's end."""
+        """Estimate the number of unread records of each assigned partition, from the last end that the client
+        knows."""
         ...
 
     async def commit(self, offsets: Mapping[TopicPartition, Committed]) -> None:
@@ -169,11 +169,11 @@ class Reader(Protocol):
     """Reads partitions without a group: audits, time travel, watches."""
 
     async def watermarks(self, partition: TopicPartition) -> tuple[int, int]:
-        """The first offset, and the one that the next record will have."""
+        """Return the first offset, and the one that the next record will have."""
         ...
 
     async def ends(self, partitions: Sequence[TopicPartition]) -> Mapping[TopicPartition, int]:
-        """The offsets that the next records of several partitions will have, in one request."""
+        """Return the offsets that the next records of several partitions will have, in one request."""
         ...
 
     async def read(
@@ -183,8 +183,8 @@ class Reader(Protocol):
         ...
 
     async def position(self, partition: TopicPartition) -> int:
-        """The next offset after what `read` has passed, offsets without a record included (0 before any
-        read)."""
+        """Return the next offset after what `read` has passed, offsets without a record included (0 before
+        any read)."""
         ...
 
     async def close(self) -> None:
@@ -203,7 +203,7 @@ class Bus(Protocol):
         client_id: str,
         outlasts_outages: bool = False,
     ) -> Consumer:
-        """A member of `group` that subscribes to the topics.
+        """Create a member of `group` that subscribes to the topics.
 
         If it loses its partitions since no broker can be reached, it calls `lost` at once. With
         `outlasts_outages`, only once it is in the group again, and only for those that it does not get back
@@ -216,11 +216,11 @@ class Bus(Protocol):
         ...
 
     def reader(self) -> Reader:
-        """A reader without a group."""
+        """Create a reader without a group."""
         ...
 
     async def partition_counts(self, topics: Sequence[str]) -> Mapping[str, int]:
-        """The partition count of each of the topics that exists.
+        """Return the partition count of each of the topics that exists.
 
         Raises:
             Unavailable: the broker can't be reached.

@@ -20,7 +20,7 @@ R = TypeVar("R", ProposalRecord, StoredResult, Event, JobFact)
 
 
 def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
-    """The typed value of a record.
+    """Return the typed value of a record.
 
     Raises:
         Undecodable: its bytes are not one record of this kind, or it has another's key.
@@ -61,7 +61,7 @@ class ReadAhead(Generic[R]):
 
 
 def key_of(value: ProposalRecord | StoredResult | Event | JobFact) -> str:
-    """The key under which a record is written."""
+    """Return the key under which a record is written."""
     match value:
         case ProposalRecord(workspace=workspace):
             return workspace

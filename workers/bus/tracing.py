@@ -31,7 +31,7 @@ from codeconvoy.workers.bus.protocol import Outgoing, Record
 TRACEPARENT = "traceparent"
 TRACESTATE = "tracestate"
 MAX_HEADER_BYTES = 512
-"""Of either header; a longer one counts as absent."""
+"""The size limit of either header. A longer one counts as absent."""
 
 Headers = Mapping[str, bytes]
 Attributes = Mapping[str, str | int | float | bool | Sequence[str]]
@@ -45,12 +45,13 @@ _NOTHING = nullcontext(INVALID_SPAN)
 
 
 def context_in(headers: Headers) -> Headers:
-    """The trace context among the headers of a record; empty where there is none, or a malformed one."""
+    """Return the trace context among the headers of a record; empty where there is none, or a malformed
+    one."""
     return _written(_read(headers)) if TRACEPARENT in headers else _NOWHERE
 
 
 def carried(outputs: Sequence[Outgoing], context: Headers) -> Sequence[Outgoing]:
-    """The outputs with this trace context, but for those that have one."""
+    """Return the outputs with this trace context, but for those that have one."""
     if not context:
         return outputs
     return [
@@ -60,12 +61,12 @@ def carried(outputs: Sequence[Outgoing], context: Headers) -> Sequence[Outgoing]
 
 
 def trace_of(context: Headers) -> bytes:
-    """The trace id (in hexadecimal) of what `context_in` answered; empty where that is empty."""
+    """Return the trace id (in hexadecimal) of a result of `context_in`; empty if that is empty."""
     return context.get(TRACEPARENT, b"")[3:35]
 
 
 def _read(headers: Headers) -> Context:
-    """The context that the headers speak of; the empty one where they speak of none."""
+    """Return the context in the headers, or the empty one if they hold none."""
     found = {name: headers[name] for name in (TRACEPARENT, TRACESTATE) if name in headers}
     return _W3C.extract(
         {name: value.decode("latin-1") for name, value in found.items() if len(value) <= MAX_HEADER_BYTES},
@@ -74,7 +75,7 @@ def _read(headers: Headers) -> Context:
 
 
 def _written(context: Context | None) -> Headers:
-    """A context as headers; empty where it is of no trace. None: the current one."""
+    """Return a context as headers; empty where it is of no trace. None: the current one."""
     written: dict[str, str] = {}
     _W3C.inject(written, context)
     return {name: value.encode() for name, value in written.items()}
@@ -88,14 +89,14 @@ def _name_of(error: BaseException) -> str:
 
 
 class Tracing:
-    """Tells what a process does as spans, in the traces of the records that it reads."""
+    """Records OpenTelemetry spans, in the traces of the records that a process reads."""
 
     def __init__(self, tracer: Tracer | None = None) -> None:
-        """Without a tracer nothing is told."""
+        """Without a tracer, nothing is recorded."""
         self._tracer = tracer
 
     def within(self, headers: Headers) -> AbstractContextManager[Span]:
-        """What is told inside belongs below the span of which these headers speak."""
+        """Make the span in these headers the parent of the spans inside the block."""
         if self._tracer is None or TRACEPARENT not in headers:
             return _NOTHING
         return use_span(
@@ -105,7 +106,7 @@ class Tracing:
     def begin(
         self, name: str, headers: Headers, kind: SpanKind, attributes: Attributes
     ) -> AbstractContextManager[Span]:
-        """A span below the one of which these headers speak, or the first one of a new trace."""
+        """Open a span below the one in these headers, or the first one of a new trace."""
         if self._tracer is None:
             return _NOTHING
         return _told(self._tracer, name, _read(headers), kind, attributes)
@@ -117,8 +118,8 @@ class Tracing:
         kind: SpanKind = SpanKind.INTERNAL,
         error_of: Callable[[BaseException], str] = _name_of,
     ) -> AbstractContextManager[Span]:
-        """A span below the current one, which `error_of` tells the kind of an error that ends it. Nothing
-        where there is no current one: a fold that is repeated in silence tells nothing twice."""
+        """Open a span below the current one. `error_of` names the kind of an error that ends it. Without a
+        current span nothing is recorded, so a fold that is repeated without outputs records nothing twice."""
         if self._tracer is None or not get_current_span().get_span_context().is_valid:
             return _NOTHING
         return _told(self._tracer, name, None, kind, attributes, error_of=error_of)
@@ -129,17 +130,17 @@ class Tracing:
             get_current_span().add_event(name, attributes)
 
     def note(self, attributes: Attributes) -> None:
-        """What has been learnt of the current span."""
+        """Add attributes to the current span."""
         if self._tracer is not None:
             get_current_span().set_attributes(attributes)
 
     def fail(self, error: str) -> None:
-        """The work of the current span has come to nothing."""
+        """Mark the current span as failed."""
         if self._tracer is not None:
             _fail(get_current_span(), error)
 
     def stamped(self, outputs: Sequence[Outgoing], cause: Headers = _NOWHERE) -> Sequence[Outgoing]:
-        """The outputs with the context of the current span. Where there is none: with that of `cause`,
+        """Return the outputs with the context of the current span. Where there is none: with that of `cause`,
         the headers of the record because of which they are written."""
         current = _written(None) if self._tracer is not None else _NOWHERE
         return carried(outputs, current or context_in(cause))
@@ -147,7 +148,7 @@ class Tracing:
     # What the engines tell
 
     def task(self, record: Record, group: str, deliveries: int) -> AbstractContextManager[Span]:
-        """One go at a task. What the task is `describe` says, once its record has been read."""
+        """Open the span of one try of a task. `describe` names the task once its record has been read."""
         if self._tracer is None:
             return _NOTHING
         attributes: Attributes = {
@@ -163,7 +164,7 @@ class Tracing:
         return self.begin("convoy.task", record.headers, SpanKind.CONSUMER, attributes)
 
     def describe(self, task: Task) -> None:
-        """Say in the current span which task it is about."""
+        """Name the task in the current span."""
         if self._tracer is None:
             return
         span = get_current_span()
@@ -180,7 +181,7 @@ class Tracing:
         )
 
     def write(self, group: str, outputs: Sequence[Outgoing]) -> AbstractContextManager[Span]:
-        """The writing of what a task has brought, below the task's span."""
+        """Open the span for writing a task's outputs, below the task's span."""
         if self._tracer is None or not outputs:
             return _NOTHING
         attributes: Attributes = {
@@ -195,7 +196,7 @@ class Tracing:
 
 
 OFF = Tracing()
-"""Tells nothing."""
+"""The tracing that records nothing."""
 
 
 @contextmanager
@@ -207,7 +208,7 @@ def _told(
     attributes: Attributes,
     error_of: Callable[[BaseException], str] = _name_of,
 ) -> Iterator[Span]:
-    """A span that is the current one inside. An error marks it by its kind, not by its text."""
+    """Open a span that is the current one inside. An error marks it by its kind, not by its text."""
     span = tracer.start_span(name, parent, kind, attributes)
     with use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
         try:

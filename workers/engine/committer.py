@@ -1,4 +1,4 @@
-"""Commits what the tasks of a pool engine have done, once a beat.
+"""Commits the offsets of a pool engine's finished tasks, once a beat.
 
 A task is done when its outputs are on the log. If the offsets of a beat are not committed, the next beat
 commits them; after a crash the tasks are begun again, and find that they are done.
@@ -36,18 +36,18 @@ class Committer:
         self._is_refused = False
 
     def done(self, delivery: Delivery) -> None:
-        """A task's outputs are on the log."""
+        """Note that a task's outputs are on the log."""
         delivery.assignment.offsets.finish([delivery.record.offset])
         self._ended.append(delivery.at)
         self.touch(delivery.record.partition)
 
     def touch(self, partition: int) -> None:
-        """The offsets of a partition have moved."""
+        """Note that the offsets of a partition have moved."""
         self._moved.add(partition)
         self._something.set()
 
     async def run(self) -> None:
-        """Commit what has come, at most once a beat, until cancelled."""
+        """Commit the offsets that have moved, at most once a beat, until cancelled."""
         while True:
             await self._something.wait()
             self._something.clear()
@@ -55,7 +55,7 @@ class Committer:
             await asyncio.sleep(self._beat)
 
     async def commit(self) -> None:
-        """Commit what has come.
+        """Commit the offsets that have moved.
 
         Raises:
             BusError: the client is of no use any more.

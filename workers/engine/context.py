@@ -31,12 +31,12 @@ class EngineContext:
     tracing: Tracing = OFF
 
     def dead_letter(self, record: Record, reason: str, detail: str, attempts: int = 1) -> Outgoing:
-        """The dead letter of a record that can't be handled."""
+        """Return the dead letter of a record that can't be handled."""
         self.metrics.dead_letters.inc()
         return dead_letter(
             self.codec, self.dead_letters, record, reason, detail, attempts, self.group, self.now()
         )
 
     def garbage(self, record: Record, why: Undecodable) -> Outgoing:
-        """The dead letter of a record that no version can read."""
+        """Return the dead letter of a record that no version can read."""
         return self.dead_letter(record, str(why.flaw), why.detail)

@@ -52,17 +52,17 @@ class Attempt:
 
     @property
     def is_suspect(self) -> bool:
-        """True where it may only be begun while nothing else is in flight."""
+        """Whether the task may start only while no other is in flight."""
         return self.crashes >= COMPANY or self.deaths > 0
 
     def after_crash(self) -> "Attempt":
-        """What is held against it, now that the process that had begun it is known to have died."""
+        """Return the attempt after the death of the process that had started it."""
         if self.alone:
             return Attempt(self.crashes, self.deaths + 1)
         return Attempt(self.crashes + 1, self.deaths)
 
     def in_flight(self, *, alone: bool) -> "Attempt":
-        """The same, while it is in flight alone, or is not any more."""
+        """Return the same attempt, marked as in flight alone or not."""
         return replace(self, alone=alone)
 
 
@@ -70,7 +70,7 @@ UNSUSPECTED = Attempt()
 
 
 class Attempts(Protocol):
-    """Where starts are noted. Every call may raise Unavailable."""
+    """The store of the starts of tasks. Every call may raise Unavailable."""
 
     async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
         """Note first starts. Where one is noted already nothing is written, and that one is answered."""

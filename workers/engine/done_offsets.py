@@ -36,10 +36,10 @@ class Offsets:
     open: dict[int, None] = field(default_factory=dict)
     """Begun, not done. Ascending: records are read in order, and dropped ones keep their places."""
     dropped: set[int] = field(default_factory=set)
-    """Open ones that are not in hand any more, and will be read again."""
+    """Open offsets whose records were dropped, and will be read again."""
 
     def begin(self, offset: int) -> bool:
-        """Take an offset up; False where it was done before a crash, or is in hand already."""
+        """Open an offset. Return False if it was done before a crash, or its record is already held."""
         self.read_to = max(self.read_to, offset + 1)
         if offset in self.dropped:
             self.dropped.discard(offset)
@@ -59,12 +59,12 @@ class Offsets:
         self.read_to = offset + 1
 
     def point(self) -> Committed:
-        """What to commit."""
+        """Return the offset and metadata to commit."""
         self.finish(())  # what an earlier process has done may have been read since
         return Committed(self.base, encode(self.base, self.done))
 
     def finish(self, offsets: Collection[int]) -> None:
-        """These are done."""
+        """Mark these offsets as done."""
         for offset in offsets:
             self.open.pop(offset, None)
         self.dropped.difference_update(offsets)
@@ -81,12 +81,12 @@ class Offsets:
 
     @property
     def is_stretched(self) -> bool:
-        """True where so much was read above the base that reading has to wait."""
+        """Whether so many records were read above the base that reading has to pause."""
         return self.read_to - self.base >= MAX_SPAN // 2
 
 
 def encode(base: int, done: Collection[int]) -> str:
-    """The metadata that names these done offsets above the base; empty where there are none."""
+    """Return the metadata that names these done offsets above the base; empty where there are none."""
     bits = [offset - base for offset in done if offset - base < MAX_SPAN]
     if not bits:
         return ""
@@ -98,7 +98,7 @@ def encode(base: int, done: Collection[int]) -> str:
 
 
 def decode(offset: int, metadata: str) -> set[int]:
-    """The done offsets that a commit names, at or above its offset. Metadata that is of another
+    """Return the done offsets that a commit names, at or above its offset. Metadata that is of another
     version, damaged, or somebody else's names none: the tasks are repeated, never skipped."""
     version, _, rest = metadata.partition(":")
     checksum, _, body = rest.partition(":")

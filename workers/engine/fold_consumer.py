@@ -24,13 +24,13 @@ class Observer(Protocol[Followed]):
         ...
 
     def revoked(self, partition: int) -> None:
-        """The partition is no longer this process's."""
+        """Forget a partition that this process no longer owns."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted(Generic[S]):
-    """What is about to be folded under a key."""
+    """The input of the next fold under one key."""
 
     state: S | None
     """The state in memory, if there is one."""
@@ -39,13 +39,13 @@ class Wanted(Generic[S]):
 
 
 class FoldConsumer(Protocol[S]):
-    """What is folded: a declaration, without IO and without a clock."""
+    """The declaration of a fold. It does no IO and reads no clock."""
 
     name: str
     topic: str
 
     def empty(self, key: str) -> S:
-        """The state of a key that was never seen."""
+        """Return the state of a key that was never seen."""
         ...
 
     async def load(self, wanted: Mapping[str, Wanted[S]], read: ReadFields) -> Mapping[str, S]:
@@ -54,7 +54,7 @@ class FoldConsumer(Protocol[S]):
         ...
 
     def dump(self, key: str, before: S | None, after: S) -> Mapping[str, bytes | None]:
-        """The fields that differ between two states (None: to be deleted)."""
+        """Return the fields that differ between two states (None: to be deleted)."""
         ...
 
     def weigh(self, state: S) -> int:
@@ -62,8 +62,8 @@ class FoldConsumer(Protocol[S]):
         ...
 
     def step(self, state: S, record: Record, now: int) -> tuple[S, Sequence[Outgoing]]:
-        """The state after a record, and what is to be written because of it. `now` (milliseconds
-        since the epoch) may only be used to say until when somebody else shall wait.
+        """Return the state after a record, and the records to write because of it. `now` (milliseconds since
+        the epoch) may only be used to set the deadline of another consumer.
 
         Raises:
             Undecodable: the record can't be read.
@@ -71,7 +71,7 @@ class FoldConsumer(Protocol[S]):
         ...
 
     def wait(self, state: S) -> int | None:
-        """When (milliseconds since the epoch) `due` is to be asked for this state."""
+        """Return when (milliseconds since the epoch) `due` is to be asked for this state."""
         ...
 
     def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
@@ -80,7 +80,7 @@ class FoldConsumer(Protocol[S]):
 
 
 def not_loaded(wanted: Mapping[str, Wanted[S]]) -> Sequence[str]:
-    """The keys without a state in memory: what a consumer reads that loads its states whole."""
+    """Return the keys without a state in memory: what a consumer reads that loads its states whole."""
     return [key for key, one in wanted.items() if one.state is None]
 
 
@@ -97,14 +97,14 @@ class FoldLimits:
     states: int = 50_000
     """States kept in memory between two batches: more than the files of a large repository."""
     state_bytes: int = 2**28
-    """Of these, about: a process stays small however long its logs are."""
+    """Approximate memory limit of the cached states."""
     observed_at_once: int = 100
     """Waiting states that the observer is given in one tick after an assignment."""
     resend_seconds: float = 60.0
     """Outputs of so long before are written again if a broker may have lost them."""
     report_again_seconds: float = 30.0
-    """After which the fact about a wait that has run out is written again, if it has not come back."""
+    """Write the fact about an expired wait again if it has not come back after this time."""
     tick_seconds: float = 1.0
     skip_check_seconds: float = 2.0
     idle_seconds: float = 4.0
-    """After so long with nothing to do, the engine ticks only this often. A record still wakes it at once."""
+    """After this time without work, the engine ticks only this often. A record still wakes it at once."""

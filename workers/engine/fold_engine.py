@@ -60,7 +60,7 @@ class FoldEngine(Generic[S]):
         self._committed: Mapping[TopicPartition, Committed] = {}
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Turn until told to stop. Leaves the group at the end, whatever happened.
+        """Run until `stop` is set. Leave the group at the end, whatever happened.
 
         Raises:
             BusError, Unavailable: a service is unavailable, or a state is lost. Restart the engine.

@@ -11,7 +11,7 @@ from codeconvoy.workers.engine.recent_outputs import RecentOutputs
 S = TypeVar("S")
 
 DUE = "!due:"
-"""Prefix of the fields that say until when a state waits."""
+"""The prefix of the fields that hold the deadlines of waiting states."""
 LAST = "!last"
 """The field with the offset and the timestamp of the record that was folded last."""
 
@@ -33,7 +33,7 @@ class Partition:
     is_marked: bool = False
     """The stored state is marked as live: it is at N or later."""
     due: dict[str, int] = field(default_factory=dict)
-    """Until when states wait, by key."""
+    """The deadlines of waiting states, by key."""
     reported: dict[str, tuple[int, float]] = field(default_factory=dict)
     """Waits whose fact has not come back yet, with the time when it was written."""
     stopped_at: int | None = None
@@ -41,7 +41,7 @@ class Partition:
     """Keys of waiting states that the observer is still to be given; None: the partition is not live yet."""
 
     def take_over(self, name: str, value: bytes) -> None:
-        """Know a field that the last owner has stored."""
+        """Load a field that the last owner has stored."""
         if name.startswith(DUE):
             self.due[name.removeprefix(DUE)] = int(value)
         elif name.startswith(SENT):
@@ -73,7 +73,7 @@ class Partition:
 
 @dataclass(slots=True)
 class Batch(Generic[S]):
-    """What one turn brings about on one partition."""
+    """The states and outputs that one turn produces on one partition."""
 
     position: int
     """The next M."""

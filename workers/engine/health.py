@@ -12,7 +12,7 @@ from codeconvoy.workers.bus.protocol import TopicPartition
 TURN_LIMIT = 30.0
 """Seconds that a loop may need for one turn."""
 PROGRESS_LIMIT = 120.0
-"""Seconds that a loop with work before it may need to get on."""
+"""Seconds that a loop with pending work may need to make progress."""
 FAILING_SECONDS = 60.0
 """An engine that has failed so recently still has work before it. It reads nothing while it joins its group
 again, which would pass for having nothing to do."""
@@ -20,7 +20,7 @@ again, which would pass for having nothing to do."""
 
 @dataclass(slots=True)
 class Health:
-    """What an engine reports about itself. Times are seconds of `clock`."""
+    """The health that an engine reports about itself. Times are seconds of `clock`."""
 
     clock: Callable[[], float]
     turn_limit: float = TURN_LIMIT
@@ -33,25 +33,25 @@ class Health:
     failure: str = ""
     """Why the engine does not run, until it is started again."""
     interruption: str = ""
-    """Why it was restarted last, until it gets on."""
+    """The cause of the last restart, until the engine makes progress."""
     interrupted_at: float = 0.0
 
     def __post_init__(self) -> None:
         self.turned_at = self.progressed_at = self.clock()
 
     def started(self) -> None:
-        """The engine starts, for the first time or again."""
+        """Note that the engine starts, for the first time or again."""
         self.turned_at = self.progressed_at = self.clock()
         self.behind, self.failure, self.interruption = False, "", ""
         self.stopped.clear()
 
     def interrupted(self, why: str) -> None:
-        """The engine lost its place, or a service, and is restarted."""
+        """Note that the engine lost its partitions or a service, and is restarted."""
         self.interruption, self.interrupted_at = why, self.clock()
         self.turned(progressed=False, behind=True)
 
     def turned(self, *, progressed: bool, behind: bool) -> None:
-        """The loop has turned once; `behind` says whether it has work before it."""
+        """Note one turn of the loop. `behind` is true if work is pending."""
         now = self.clock()
         self.turned_at = now
         is_failing = bool(self.interruption) and now - self.interrupted_at < FAILING_SECONDS
@@ -61,7 +61,7 @@ class Health:
 
     @property
     def progress_age(self) -> float:
-        """Seconds since the loop last got on, or had nothing to do."""
+        """Seconds since the loop last made progress, or had nothing to do."""
         return max(0.0, self.clock() - self.progressed_at)
 
     @property
@@ -70,12 +70,13 @@ class Health:
         return not self.failure and self.clock() - self.turned_at > self.turn_limit
 
     def problems(self) -> tuple[str, ...]:
-        """Why the engine is not healthy; empty if it is."""
+        """Return why the engine is not healthy; empty if it is."""
         stopped = (f"{at.topic}/{at.partition} is stopped: {why}" for at, why in self.stopped.items())
         return (*stopped, *self.obstacles())
 
     def obstacles(self) -> tuple[str, ...]:
-        """Why the engine as a whole makes no progress. While one partition is stopped, the others go on."""
+        """Return why the engine as a whole makes no progress. While one partition is stopped, the others go
+        on."""
         if self.failure:
             return (self.failure,)
         now, found = self.clock(), []

@@ -28,7 +28,7 @@ class Assignment:
     at: TopicPartition
     offsets: Offsets
     is_ending: bool = False
-    """It is being taken away: nothing of it is begun, or begun again."""
+    """The partition is being taken away: none of its tasks starts, or starts again."""
     is_paused: bool = False
     stopped_at: int | None = None
     """The offset of a record that can't be read yet: nothing behind it is read."""
@@ -42,7 +42,7 @@ class Assignment:
 
 @dataclass(slots=True, eq=False)
 class Delivery:
-    """One record in hand."""
+    """A record that was read, and whose task is not done yet."""
 
     record: Record
     assignment: Assignment
@@ -51,13 +51,13 @@ class Delivery:
     """This process has tried to note its start."""
     retries: int = 0
     outputs: Sequence[Outgoing] | None = None
-    """What came of its task, while that is still to be written."""
+    """The outputs of the task, while they are still to be written."""
     is_leased: bool = False
-    """Its task goes on after its partition has moved."""
+    """The task goes on after its partition has moved."""
 
     @property
     def at(self) -> tuple[int, int]:
-        """Its partition and offset."""
+        """The partition and offset of the record."""
         return self.record.partition, self.record.offset
 
     @property
@@ -96,7 +96,7 @@ class _Turns:
 
     def __init__(self) -> None:
         self._lines: dict[int, dict[int, deque[Lane]]] = {}
-        """By priority and partition."""
+        """The ready lanes, by priority and partition."""
         self._priorities: dict[Lane, int] = {}
 
     def append(self, lane: Lane, *, is_first: bool = False) -> None:
@@ -143,11 +143,11 @@ class Lanes:
         self.running = 0
         """Tasks in flight, tombstones included."""
         self._is_alone = False
-        """What runs is a suspect."""
+        """The running task is a suspect."""
         self.waiting = 0
         """Tasks read and not begun."""
         self.bytes = 0
-        """Of the tasks waiting and in flight."""
+        """The size of the records of the tasks that are waiting or in flight."""
         self.blocked = 0
         """Keys that wait for a retry."""
 
@@ -164,7 +164,7 @@ class Lanes:
         self._queue(lane)
 
     def next(self) -> Lane | None:
-        """The lane whose first task is to be begun now, or None. It counts as running from then on.
+        """Return the lane whose first task is to be begun now, or None. It counts as running from then on.
 
         A suspect is begun while nothing else runs, and nothing is begun beside it.
         """
@@ -180,25 +180,25 @@ class Lanes:
         return None
 
     def ended(self, lane: Lane, task: "asyncio.Task[None]") -> None:
-        """This task of the lane has ended. Saying so twice does no harm: a task that is cancelled
-        before its first step can't say it itself."""
+        """Free the lane of a task that has ended. A second call does no harm: a task that is cancelled before
+        its first step can't make the call itself."""
         if lane.task is task:
             self._release(lane)
             self._queue(lane)
 
     def give_back(self, lane: Lane) -> None:
-        """The lane was chosen, and its task does not begin."""
+        """Free a lane that was chosen, and whose task does not begin."""
         self._release(lane)
         self._queue(lane)
 
     def suspect(self, lane: Lane, attempt: Attempt) -> None:
-        """The task that was just begun turns out to be a suspect: it goes back, to be begun alone."""
+        """Put a task back that turns out to be a suspect, so that it starts alone."""
         delivery = self._release(lane)
         delivery.attempt = attempt
         self._put_back(lane, delivery)
 
     def again(self, lane: Lane, until: float) -> None:
-        """The lane's task is to be tried again at this time."""
+        """Block a lane until the time at which its task is retried."""
         delivery = self._release(lane)
         lane.blocked_until = until
         self.blocked += 1
@@ -252,7 +252,7 @@ class Lanes:
         return cleared
 
     def in_flight(self, partitions: Collection[int] | None = None) -> Iterator[Lane]:
-        """The lanes whose task runs, of these partitions or of all."""
+        """Yield the lanes whose task runs, of these partitions or of all."""
         for lane in list(self._lanes.values()):
             if lane.running is not None and (partitions is None or lane.key[0] in partitions):
                 yield lane

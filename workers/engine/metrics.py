@@ -55,7 +55,7 @@ class EngineMetrics:
     """The metrics of one engine: those of the process, under the engine's name."""
 
     def __init__(self, families: Families, name: str) -> None:
-        """The name of a pool engine is its role."""
+        """A pool engine's `name` is its role."""
         self._families, self._name = families, name
         self.records = families.records.labels(name)
         self.dead_letters = families.dead_letters.labels(name)
@@ -65,12 +65,12 @@ class EngineMetrics:
 
     @cached_property
     def commit_seconds(self) -> Histogram:
-        """Of a fold engine."""
+        """The histogram of a fold engine's commit times."""
         return self._families.commit_seconds.labels(self._name)
 
     @cached_property
     def task_seconds(self) -> Histogram:
-        """Of a pool engine."""
+        """The histogram of a pool engine's task times."""
         return self._families.task_seconds.labels(self._name)
 
     @cached_property

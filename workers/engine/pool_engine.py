@@ -101,7 +101,7 @@ class PoolEngine:
         self._polled_at = self._trusted_from = 0.0
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Turn until told to stop; then leave the group, and give running tasks the grace period to end.
+        """Run until `stop` is set. Then leave the group, and give running tasks the grace period to end.
 
         Raises:
             BusError: the engine has to be restarted.

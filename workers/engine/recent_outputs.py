@@ -10,9 +10,9 @@ from codeconvoy.workers.bus.limits import key_bytes, key_text
 from codeconvoy.workers.bus.protocol import Outgoing
 
 PREFIX = "!sent:"
-"""Of the fields that hold them, which are numbered."""
+"""The prefix of the numbered fields that hold recent outputs."""
 MAX_BYTES = 16 * 1024 * 1024
-"""Of a partition, about: the oldest go first."""
+"""The approximate limit for one partition. The oldest outputs are removed first."""
 
 
 class _Sent(msgspec.Struct, frozen=True, array_like=True):
@@ -25,7 +25,7 @@ class _Sent(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RecentOutputs:
-    """Those of one partition."""
+    """The recent outputs of one partition."""
 
     def __init__(self, seconds: float) -> None:
         """Keeps them so long; 0: not at all."""
@@ -40,13 +40,13 @@ class RecentOutputs:
         return [f"{PREFIX}{number}" for number, _, _ in self._kept]
 
     def take_over(self, field: str, value: bytes) -> None:
-        """Know a field that another process has stored."""
+        """Load a field that another process has stored."""
         kept = int(field.removeprefix(PREFIX)), _DECODER.decode(value).at, len(value)
         self._kept = deque(sorted((*self._kept, kept)))
         self._bytes += len(value)
 
     def outputs(self, stored: Sequence[bytes | None], now: int) -> list[Outgoing]:
-        """The outputs in the values of `fields`, as far as they are recent."""
+        """Return the outputs in the values of `fields`, as far as they are recent."""
         batches = [_DECODER.decode(value) for value in stored if value is not None]
         recent = [batch for batch in batches if batch.at + self._milliseconds > now]
         return [
@@ -56,7 +56,7 @@ class RecentOutputs:
         ]
 
     def add(self, outputs: Sequence[Outgoing], now: int) -> dict[str, bytes | None]:
-        """The fields that keep these outputs, and those that have become too old (None)."""
+        """Return the fields that keep these outputs, and those that have become too old (None)."""
         changes: dict[str, bytes | None] = {}
         # An operator would be shown a dead letter twice.
         whole = tuple(

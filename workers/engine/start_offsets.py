@@ -18,7 +18,7 @@ Watermarks = Mapping[TopicPartition, tuple[int, int]]
 
 
 async def watermarks(bus: Bus, partitions: Iterable[TopicPartition]) -> Watermarks:
-    """Where partitions begin and end now."""
+    """Return the current first and next offsets of partitions."""
     reader = bus.reader()
     try:
         # One request tells which partitions are empty. Each other one takes two more.
@@ -29,7 +29,8 @@ async def watermarks(bus: Bus, partitions: Iterable[TopicPartition]) -> Watermar
 
 
 def readable(starts: Mapping[TopicPartition, int], limits: Watermarks) -> Mapping[TopicPartition, int]:
-    """The offsets to start from, none of them where the log has no record, and will have no next one."""
+    """Return the offsets to start from, none of them where the log has no record, and will have no next
+    one."""
     for at, start in starts.items():
         low, high = limits[at]
         if 0 < start < low:

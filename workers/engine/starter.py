@@ -27,15 +27,15 @@ class Starter:
         give_up: Callable[[Lane, Attempt], None],
         later: Callable[[Lane, Exception], None],
     ) -> None:
-        """What comes of a chosen lane.
+        """Take the callbacks, one of which is called for each chosen lane.
 
         Args:
             lanes: where tasks wait.
             attempts: where starts are noted.
-            deaths: after so many, died alone, a task is given up.
-            begin: told of a lane whose task begins now.
-            give_up: told of a lane whose task is given up.
-            later: told of a lane whose task can't be noted now.
+            deaths: a task is given up after this many processes died while it ran alone.
+            begin: called with a lane whose task begins now.
+            give_up: called with a lane whose task is given up.
+            later: called with a lane whose task can't be noted now.
         """
         self._lanes, self._attempts, self._deaths = lanes, attempts, deaths
         self._begin, self._give_up, self._later = begin, give_up, later
@@ -44,7 +44,7 @@ class Starter:
         self._is_stopped = False
 
     def start(self) -> None:
-        """Every free lane takes its next task, while there are slots."""
+        """Let every free lane take its next task, while there are slots."""
         if self._is_stopped:  # a task that ends meanwhile makes room for another
             return
         while (lane := self._lanes.next()) is not None:
@@ -72,7 +72,7 @@ class Starter:
                 self._noting.result()
 
     async def take_back(self, deliveries: Sequence[Delivery]) -> None:
-        """These don't begin here: nothing died of those that were noted."""
+        """Take back the noted starts of deliveries that do not begin here, so that they count as no crash."""
         noted = [delivery for delivery in deliveries if delivery.is_noted]
         try:
             for delivery in noted:

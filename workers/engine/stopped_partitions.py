@@ -16,7 +16,7 @@ logger = logging.getLogger(__name__)
 
 
 class Stops:
-    """Where the partitions of one engine are stopped."""
+    """The offsets at which the partitions of one engine are stopped."""
 
     def __init__(self, bus: Bus, dead_letters: str, health: Health, metrics: EngineMetrics) -> None:
         self._marks = SkipMarks(bus, dead_letters)
@@ -27,7 +27,7 @@ class Stops:
         return len(self._offsets)
 
     def add(self, at: TopicPartition, offset: int, why: Undecodable) -> None:
-        """The partition is stopped at this record; say so."""
+        """Note and log that a partition is stopped at this record."""
         reason = (
             f"offset {offset}: {why}. Upgrade codeconvoy, or skip it everywhere with "
             f"`convoy dlq skip {at.topic} {at.partition} {offset}`"
@@ -38,13 +38,13 @@ class Stops:
         logger.error("partition %s/%s is stopped at %s", at.topic, at.partition, reason)
 
     def forget(self, at: TopicPartition) -> None:
-        """The partition goes on, or is somebody else's."""
+        """Forget the stop of a partition that goes on, or has another owner."""
         self._offsets.pop(at, None)
         self._health.stopped.pop(at, None)
         self._metrics.stopped.set(len(self))
 
     async def skipped(self) -> dict[TopicPartition, int]:
-        """The stops that an operator has skipped, which are none any more."""
+        """Return the stops that an operator has skipped, which are none any more."""
         if not self._offsets:
             return {}
         try:

@@ -18,7 +18,7 @@ from redis.exceptions import RedisError
 from codeconvoy.workers.backoff import pause_after
 
 MAX_FIELDS = 256
-"""Of one message."""
+"""The most fields in one message."""
 RETRY_SECONDS = (0.1, 5.0)
 """First and longest pause before a channel that was lost is listened to again."""
 
@@ -33,7 +33,7 @@ class ChangeWaiters:
 
     @contextmanager
     def waiting_for(self, fields: Iterable[str]) -> Iterator[asyncio.Event]:
-        """An event that is set whenever one of these fields may have changed."""
+        """Yield an event that is set whenever one of these fields may have changed."""
         event, fields = asyncio.Event(), dict.fromkeys(fields)
         for name in fields:
             self._waiting.setdefault(name, {})[event] = None
@@ -46,7 +46,7 @@ class ChangeWaiters:
                     del self._waiting[name]
 
     def notify(self, fields: Iterable[str]) -> None:
-        """Set the events of those who wait for these fields."""
+        """Set the events that wait for these fields."""
         for name in fields:
             for event in self._waiting.get(name, ()):
                 event.set()
@@ -76,7 +76,7 @@ class ChangeFeed:
                 await pipeline.execute()
 
     async def listen(self, waiters: ChangeWaiters) -> None:
-        """Notify those who wait, for ever; after every gap all of them."""
+        """Notify the waiters until cancelled. After every gap in the feed, notify all of them."""
         failures = 0
         while True:
             try:

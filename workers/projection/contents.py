@@ -34,7 +34,7 @@ class BlobCache(Protocol):
     """Keeps contents. It may lose them at any moment."""
 
     async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs:
-        """Those of the contents that it has."""
+        """Return those of the contents that are cached."""
         ...
 
     async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
@@ -76,10 +76,10 @@ class Contents:
     log: RecordReader
     cache: BlobCache
     _reading: dict[tuple[str, int], "asyncio.Task[Blobs]"] = field(default_factory=dict)
-    """Records that are being read, for all who want something of them."""
+    """The reads in progress, which all callers that need the same record share."""
 
     async def fill(self, workspace: str, files: Sequence[SeenFile]) -> list[SeenFile]:
-        """The files with their contents, as far as these are on the log.
+        """Return the files with their contents, as far as these are on the log.
 
         Raises:
             Unavailable: Redis or the broker can't be reached.
@@ -98,7 +98,7 @@ class Contents:
                 await self.cache.put(record.workspace, found, UNREAD_SECONDS)
 
     async def _read(self, workspace: str, offset: int) -> Blobs:
-        """All contents of a record. They are cached together: its files are often read together."""
+        """Return all contents of a record. They are cached together: its files are often read together."""
         at = workspace, offset
         task = self._reading.get(at)
         if task is None:
@@ -119,7 +119,7 @@ class Contents:
 
 
 def contents_of(record: ProposalRecord) -> Iterable[tuple[str, bytes]]:
-    """The contents that a record holds, by blob id."""
+    """Return the contents that a record holds, by blob id."""
     proposed = record.payload
     if isinstance(proposed, Proposed):
         for edit in proposed.edits:

@@ -18,7 +18,7 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
 
     round: int = 0
     offsets: tuple[int, ...] = ()
-    """On `results`, in order."""
+    """The offsets on `results`, in order."""
     draft_round: int = 0
     draft: tuple[int, ...] = ()
     """The offset of the draft, or those of all its parts."""
@@ -29,32 +29,32 @@ class Stored(msgspec.Struct, frozen=True, array_like=True):
 
 
 def change_field(workspace: str, number: int) -> str:
-    """The name of the field of a change."""
+    """Return the name of the field of a change."""
     return f"c:{workspace}:{number}"
 
 
 def version_field(workspace: str, path: str, number: int) -> str:
-    """The name of the field of what a path has held before."""
+    """Return the name of the field of what a path has held before."""
     return f"v:{workspace}:{number}:{path}"
 
 
 def results_field(task_id: str) -> str:
-    """The name of the field that says where a task's results are."""
+    """Return the name of the field that holds the offsets of a task's results."""
     return f"t:{task_id}"
 
 
 def change_in(raw: bytes) -> Change:
-    """The change that the field holds."""
+    """Return the change that the field holds."""
     return _CHANGES.decode(raw)
 
 
 def version_in(raw: bytes) -> File:
-    """What a path has held before, by its field."""
+    """Decode the field of an earlier version of a path."""
     return _FILES.decode(raw)
 
 
 def results_in(raw: bytes | None) -> Stored:
-    """Where a task's results are, by its field."""
+    """Decode the field with the offsets of a task's results."""
     return _STORED.decode(raw) if raw is not None else Stored()
 
 

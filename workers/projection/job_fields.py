@@ -53,42 +53,42 @@ _pack = msgspec.msgpack.encode
 
 
 def job_field(job_id: str) -> str:
-    """The name of a job's header field."""
+    """Return the name of a job's header field."""
     return _HEADER + job_id
 
 
 def ledger_field(job_id: str) -> str:
-    """The name of the field that holds a job's ledger alone."""
+    """Return the name of the field that holds a job's ledger alone."""
     return _field(_PART, job_id, "ledger")
 
 
 def ledger_in(raw: bytes | None) -> Ledger:
-    """The ledger that the field holds."""
+    """Return the ledger that the field holds."""
     return msgspec.msgpack.decode(raw, type=Ledger) if raw is not None else Ledger()
 
 
 def imported_field(job_id: str) -> str:
-    """The name of the field that holds what a job's import has answered."""
+    """Return the name of the field that holds what a job's import has answered."""
     return _field(_PART, job_id, "imported")
 
 
 def imported_in(raw: bytes | None) -> Imported | None:
-    """What the import's field holds; None if the repository was not read yet."""
+    """Decode the import's field. Return None if the repository was not read yet."""
     return msgspec.msgpack.decode(raw, type=Imported | None) if raw is not None else None
 
 
 def messages_field(job_id: str, task_id: str) -> str:
-    """The name of the field that holds the messages to a task."""
+    """Return the name of the field that holds the messages to a task."""
     return _field(_MESSAGES, job_id, task_id)
 
 
 def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
-    """The messages that the field holds."""
+    """Return the messages that the field holds."""
     return msgspec.msgpack.decode(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
 
 
 def key_of(field: str) -> str:
-    """The id of the job that a field is about."""
+    """Return the id of the job that a field is about."""
     return field.partition(":")[2].partition("\x1f")[0]
 
 
@@ -105,7 +105,7 @@ def weight_of(job: JobState) -> int:
 
 
 def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
-    """The fields that differ. For the same `after` they hold the same bytes, whoever writes them."""
+    """Return the fields that differ. For the same `after` they hold the same bytes in every process."""
     was, job_id = before or JobState(job_id=after.job_id), after.job_id
     own = {field.name: getattr(after, field.name) for field in _OWN}
     header = _Header(**own, task_count=len(after.tasks), unit_count=len(after.units))
@@ -124,7 +124,7 @@ def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
 
 
 def _changed(after: PersistentMap[S], before: PersistentMap[S] | None) -> Iterator[S]:
-    """The values that differ. None is ever removed."""
+    """Return the values that differ. None is ever removed."""
     return (now for _, now in after.changed_since(before).values() if now is not None)
 
 
@@ -137,7 +137,7 @@ async def load_all(job_ids: Sequence[str], read: ReadFields) -> Mapping[str, Job
 
 
 async def load(job_id: str, read: ReadFields) -> JobState:
-    """A job from its fields, or an empty one.
+    """Return a job from its fields, or an empty one.
 
     Raises:
         TornState: some are missing.

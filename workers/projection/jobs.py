@@ -21,7 +21,7 @@ class StoredJobs(Jobs):
     """`Jobs`, as the projector has stored them."""
 
     fields: StoredFields
-    """Of the projection of jobs."""
+    """The stored fields of the projection of jobs."""
     partitions: int
 
     @override

@@ -33,7 +33,7 @@ from codeconvoy.workers.store.reads import ReadFields
 WORKSPACES, RESULTS = "workspaces", "results"
 """The names of the projections: parts of their Redis keys and groups."""
 MAX_RESULTS = 20
-"""Of one round, the latest: each merge of its proposal may have one."""
+"""The most results that are kept of one round, the latest ones. Each merge of its proposal may have one."""
 STORED_BYTES = 300
 """About what the results of a task take in memory."""
 
@@ -42,7 +42,7 @@ _pack = msgspec.msgpack.encode
 
 
 class Silent(FoldConsumer[S]):
-    """What a projection has in common with no other fold: it writes nothing and waits for nothing."""
+    """The base of the projections: a fold that writes nothing and waits for nothing."""
 
     @override
     def wait(self, state: S) -> int | None:
@@ -121,7 +121,7 @@ class WorkspaceProjector(Silent[ProjectedWorkspace]):
 
 
 def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change | None:
-    """The change that a record has become; None if it has not landed, or has changed nothing."""
+    """Return the change that a record has become; None if it has not landed, or has changed nothing."""
     proposed = record.payload
     if not verdict.changed or verdict.answer is None or not isinstance(proposed, Proposed):
         return None
@@ -152,7 +152,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
 
 
 class ResultIndex(Silent[Stored]):
-    """Where the results of each task are on `results`."""
+    """The index of each task's offsets on `results`."""
 
     name = RESULTS
 
@@ -207,7 +207,7 @@ def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
 
 
 def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, ProjectedWorkspace]]) -> list[str]:
-    """The fields that tasks wait for and that have changed: files, and rounds of tasks.
+    """Return the fields that tasks wait for and that have changed: files, and rounds of tasks.
 
     Args:
         states: workspaces by name, before and after, as the fold engine has stored them.

@@ -32,7 +32,7 @@ class SeenFile:
     change: int = 0
     """The change that left it so; 0: as in the base tree."""
     offset: int = IN_GIT
-    """Of the record on `proposals` that holds the content."""
+    """The offset of the record on `proposals` that holds the content."""
     content: bytes | None = None
     """None: no such file, or the content is only in git."""
 
@@ -44,7 +44,7 @@ class Snapshot:
     number: int
     """The last change that it holds."""
     files: Mapping[str, SeenFile] = field(default_factory=dict)
-    """Those that were asked for, by path; also those that don't exist."""
+    """The requested files by path, including those that don't exist."""
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -52,7 +52,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
     number: int
     offset: int
-    """Of its record on `proposals`, which holds the contents."""
+    """The offset of the change's record on `proposals`, which holds the contents."""
     job_id: str
     task_id: str
     round: int
@@ -91,7 +91,7 @@ class WorkspaceView:
     changes: int
     """The number of the last change."""
     published: Published | None = None
-    """What the branch holds at least."""
+    """The latest known publication. The branch may hold more."""
     gate: GateState = NEW_GATE
 
 
@@ -99,12 +99,12 @@ class Workspaces(Protocol):
     """Reads workspaces. Every call may raise Unavailable."""
 
     async def names(self) -> Sequence[str]:
-        """All workspaces, sorted."""
+        """Return all workspaces, sorted."""
         ...
 
     async def view(self, workspace: str) -> WorkspaceView | None:
-        """The workspace, or None if it has not been begun, or the projection has not read that yet. Until
-        `base.missing` is 0 it is not open."""
+        """Return the workspace, or None if it has not been begun, or the projection has not read that yet.
+        Until `base.missing` is 0 it is not open."""
         ...
 
     async def catch_up(self, workspace: str) -> None:
@@ -117,7 +117,7 @@ class Workspaces(Protocol):
         ...
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
-        """These files with their contents, as one change left them all.
+        """Return these files with their contents, all as of one change.
 
         Args:
             workspace: its name.
@@ -130,20 +130,20 @@ class Workspaces(Protocol):
         ...
 
     async def entries(self, workspace: str, paths: Sequence[str]) -> Snapshot:
-        """As `snapshot`, as far as the projection is, and without contents: what `contents` then reads."""
+        """Return the files as far as the projection has come, without contents. `contents` reads those."""
         ...
 
     async def changes(self, workspace: str, since: int = 0, until: int | None = None) -> Sequence[Change]:
-        """The changes after `since`, in order, up to `until` or the last one. They never change: a caller
-        may keep them."""
+        """Return the changes after `since`, in order, up to `until` or the last one. They never change: a
+        caller may keep them."""
         ...
 
     async def versions(self, workspace: str, path: str) -> Sequence[SeenFile]:
-        """What the path has held, the base tree's file first, then after each change of it. No contents."""
+        """Return the versions of a path without contents: the base tree's first, then one for each change."""
         ...
 
     async def contents(self, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
-        """The same files with their contents, as far as these are on the log."""
+        """Return the same files with their contents, as far as these are on the log."""
         ...
 
     async def cache_contents(self, record: ProposalRecord) -> None:
@@ -151,7 +151,7 @@ class Workspaces(Protocol):
         ...
 
     async def round(self, workspace: str, task_id: str) -> Round:
-        """The latest round of a task that `proposals` knows, with its answer if it has one."""
+        """Return the latest round of a task that `proposals` knows, with its answer if it has one."""
         ...
 
     async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
@@ -167,7 +167,8 @@ class Records(Protocol):
     """Finds whole records of tasks. Every call may raise Unavailable."""
 
     async def results(self, workspace: str, task_id: str, round_: int) -> Sequence[ProposalRecord]:
-        """What a round came to, from the `results` log, in its order: several if its proposal was merged.
+        """Return the results of a round from the `results` log, in order. There are several if its proposal
+        was merged.
 
         Raises:
             Unavailable: the index has not reached the end yet that the log had before this call.
@@ -175,7 +176,7 @@ class Records(Protocol):
         ...
 
     async def draft(self, task_id: str) -> StoredResult | None:
-        """What a coding agent has left behind the last time that it worked on a task, if it still is there.
+        """Return the latest draft of a coding agent for a task, if it is still on the log.
 
         Raises:
             Unavailable: as for `results`.
@@ -183,7 +184,7 @@ class Records(Protocol):
         ...
 
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
-        """The record at an offset of the `proposals` log; None if it was erased."""
+        """Return the record at an offset of the `proposals` log; None if it was erased."""
         ...
 
 
@@ -191,21 +192,22 @@ class Jobs(Protocol):
     """Reads jobs, as the projection last saw them. Every call may raise Unavailable."""
 
     async def job(self, job_id: str) -> JobState | None:
-        """A job, or None if the projection does not know it yet."""
+        """Return a job, or None if the projection does not know it yet."""
         ...
 
     async def jobs(self) -> Sequence[JobState]:
-        """All jobs, the latest first."""
+        """Return all jobs, the latest first."""
         ...
 
     async def imported(self, job_id: str) -> Imported | None:
-        """What the job was told when its repository was read; None before that."""
+        """Return the import that was reported to the job, or None if its repository was not read yet."""
         ...
 
     async def messages(self, job_id: str, task_id: str) -> Sequence[UserMessage]:
-        """The user's messages to a task."""
+        """Return the user's messages to a task."""
         ...
 
     async def ledger(self, job_id: str, after: int) -> Ledger:
-        """What a job has spent, as of this offset of `jobs` or later; waited for."""
+        """Return a job's spending as of this offset of `jobs` or later. Wait until the projection is
+        there."""
         ...

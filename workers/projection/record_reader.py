@@ -10,7 +10,7 @@ from codeconvoy.workers.bus.protocol import Reader, Record, TopicPartition
 from codeconvoy.workers.bus.records import decoded
 
 READ_SECONDS = 10.0
-"""For one record."""
+"""The timeout for reading one record."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,12 +22,12 @@ class RecordReader:
     topics: Topics
 
     async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
-        """The record of a workspace at this offset; None if it is not on the log any more."""
+        """Return the record of a workspace at this offset; None if it is not on the log any more."""
         record = await self._read(self.topics.proposals, workspace, offset)
         return decoded(self.codec, record, ProposalRecord) if record is not None else None
 
     async def result(self, task_id: str, offset: int) -> StoredResult | None:
-        """The result of a task at this offset; None if it is not on the log any more."""
+        """Return the result of a task at this offset; None if it is not on the log any more."""
         record = await self._read(self.topics.results, task_id, offset)
         return decoded(self.codec, record, StoredResult) if record is not None else None
 

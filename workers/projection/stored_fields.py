@@ -10,7 +10,7 @@ from codeconvoy.workers.bus.protocol import Reader, TopicPartition
 from codeconvoy.workers.store.partition_state import LIVE, StateStore
 
 WAIT_SECONDS = 30.0
-"""For the projection to get so far."""
+"""How long a read waits for the projection to catch up."""
 PAUSES = (0.01, 0.1)
 """Seconds between two looks, at first and at last."""
 
@@ -60,7 +60,7 @@ class StoredFields:
 
 
 class LogEnds:
-    """The ends of the partitions of a log: one request for all who ask meanwhile.
+    """Reads the ends of a log's partitions. Concurrent callers share one request.
 
     A question is answered by a request that begins after it was asked.
     """
@@ -72,7 +72,7 @@ class LogEnds:
         self._asking = asyncio.Lock()
 
     async def end(self, partition: int) -> int:
-        """The offset that the next record of a partition will have.
+        """Return the offset that the next record of a partition will have.
 
         Raises:
             Unavailable: the broker can't be reached.

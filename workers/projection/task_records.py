@@ -22,7 +22,7 @@ class TaskRecords(Records):
     fields: StoredFields
     """The index of results."""
     ends: LogEnds
-    """Of `results`."""
+    """The ends of `results`."""
     log: RecordReader
 
     @override
@@ -36,7 +36,7 @@ class TaskRecords(Records):
         return join_draft(await self._read(task_id, (await self._stored(task_id)).draft))
 
     async def _stored(self, task_id: str) -> Stored:
-        """Where the results of a task are, as of now or later."""
+        """Return the offsets of a task's results, as of now or later."""
         partition = partition_of(task_id, self.log.topics.partitions)
         end = await self.ends.end(partition)
         (raw,) = await self.fields.read(

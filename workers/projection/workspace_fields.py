@@ -50,7 +50,7 @@ class _Part(NamedTuple):
     prefix: str
     kind: Any
     absent: Any
-    """What stands for a key that is not stored."""
+    """The value of a key that is not stored."""
 
 
 _PARTS = (
@@ -71,47 +71,47 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
 
 
 def head_field(workspace: str) -> str:
-    """The name of the field of a workspace's head."""
+    """Return the name of the field of a workspace's head."""
     return _HEAD + workspace
 
 
 def forgotten_field(workspace: str) -> str:
-    """The name of the field that marks an erased workspace."""
+    """Return the name of the field that marks an erased workspace."""
     return FORGOTTEN + workspace
 
 
 def file_field(workspace: str, path: str) -> str:
-    """The name of the field of what a path holds."""
+    """Return the name of the field of what a path holds."""
     return f"f:{workspace}:{path}"
 
 
 def round_field(workspace: str, task_id: str) -> str:
-    """The name of the field of a task's latest round."""
+    """Return the name of the field of a task's latest round."""
     return f"r:{workspace}:{task_id}"
 
 
 def job_field(workspace: str, job_id: str) -> str:
-    """The name of the field of a job's end."""
+    """Return the name of the field of a job's end."""
     return f"e:{workspace}:{job_id}"
 
 
 def head_in(raw: bytes | None) -> Head:
-    """The head that the field holds."""
+    """Return the head that the field holds."""
     return _HEADS.decode(raw) if raw is not None else Head()
 
 
 def file_in(raw: bytes | None) -> File:
-    """What a path holds, by its field."""
+    """Decode the field of a path."""
     return _FILES.decode(raw) if raw is not None else NO_FILE
 
 
 def round_in(raw: bytes | None) -> Round:
-    """A task's latest round, by its field."""
+    """Return a task's latest round, by its field."""
     return _ROUNDS.decode(raw) if raw is not None else NO_ROUND
 
 
 def job_in(raw: bytes | None) -> JobEnd:
-    """How far the end of a job has come, by its field."""
+    """Return how far the end of a job has come, by its field."""
     return _JOBS.decode(raw) if raw is not None else OPEN
 
 
@@ -121,7 +121,7 @@ def weight_of(workspace: Workspace) -> int:
 
 
 def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
-    """The fields that differ between two states of a workspace."""
+    """Return the fields that differ between two states of a workspace."""
     changes: dict[str, bytes | None] = {}
     for part in _PARTS:
         was = getattr(before, part.name) if before is not None else None
@@ -191,7 +191,7 @@ async def load(
 
 
 def _missing(part: _Part, known: Workspace | None, needs: Sequence[RequiredKeys]) -> list[str]:
-    """The keys of one of its maps that the workspace lacks."""
+    """Return the keys of one of its maps that the workspace lacks."""
     there = getattr(known, part.name) if known is not None else {}
     return sorted({key for one in needs for key in getattr(one, part.name) if key not in there})
 

@@ -28,7 +28,7 @@ class StoredWorkspaces(Workspaces):
     """`Workspaces`, as the projector has stored them."""
 
     fields: StoredFields
-    """Of the projection of workspaces."""
+    """The stored fields of the projection of workspaces."""
     log_contents: Contents
     partitions: int
 
@@ -73,7 +73,7 @@ class StoredWorkspaces(Workspaces):
         return await self._entries(workspace, paths, 0)
 
     async def _entries(self, workspace: str, paths: Sequence[str], after: int) -> Snapshot:
-        """The number of the last change and the files as it left them, in one read."""
+        """Return the number of the last change and the files as it left them, in one read."""
         names = [ws.head_field(workspace), *(ws.file_field(workspace, path) for path in paths)]
         raw, *files = await self.fields.read(
             self._partition(workspace),

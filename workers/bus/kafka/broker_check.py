@@ -31,7 +31,7 @@ class BrokerCheck:
         self._asked_at, self._unanswered, self.is_away = time.monotonic(), 0, False
 
     def find_failure(self, client: Client, is_urgent: bool) -> KafkaError | None:
-        """Why the client has to be given up, if it has. Asks only if it is time to.
+        """Return why the client has to be given up, if it has. Asks only if it is time to.
 
         A client that was told that there is no broker, as a broker does that is just starting, may never look
         for it again: it reads nothing, and reports no error (librdkafka 2.16, its issue 5301). Only a new

@@ -82,8 +82,8 @@ class KafkaBus(Bus):
         return reader
 
     def _keep(self, client: Client) -> None:
-        """Know a client until it is closed: a closed one that is held keeps thread-local storage, of
-        which a process has about a thousand."""
+        """Track a client until it is closed. A closed one that is held keeps thread-local storage, of which a
+        process has about a thousand."""
         self._clients = [known for known in self._clients if not known.is_closed]
         self._clients.append(client)
 
@@ -93,7 +93,7 @@ class KafkaBus(Bus):
 
     @override
     async def create_topics(self, topics: Mapping[str, Mapping[str, str]], partitions: int) -> None:
-        """An embedded broker chooses the partition count itself."""
+        """Create topics. An embedded broker chooses the partition count itself."""
         await asyncio.to_thread(self._create_topics, topics, partitions)
 
     @override
@@ -122,7 +122,7 @@ class KafkaBus(Bus):
         return {name: len(known[name].partitions) for name in topics if name in known}
 
     def _list_topics(self, *name: str) -> Mapping[str, TopicMetadata]:
-        """All topics, or one."""
+        """Return all topics, or one."""
         client = self._client()
         return self._complaints.ask(
             client, lambda: client.list_topics(*name, timeout=_METADATA_SECONDS).topics

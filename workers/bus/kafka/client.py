@@ -137,7 +137,7 @@ def _for_producers(given: Mapping[str, str]) -> Settings:
 
 
 class Complaints:
-    """What a client's `error_cb` said last: a wrong password, for one, shows only there."""
+    """The last error of a client's `error_cb`. Some errors, such as a wrong password, show only there."""
 
     def __init__(self, settings: Mapping[str, Any], patience: float = PATIENCE_SECONDS) -> None:
         self._servers, self._patience = settings.get("bootstrap.servers"), patience
@@ -145,7 +145,7 @@ class Complaints:
         self._was_answered = False
 
     def __call__(self, error: KafkaError) -> None:
-        """Note what `error_cb` is told."""
+        """Note an error that `error_cb` reports."""
         # "All brokers are down" follows the reason for it, and would hide it.
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self._reason = error.str()
@@ -192,7 +192,8 @@ class Complaints:
         return 0.0 if self._reason else self._patience
 
     def unavailable(self, error: KafkaError, about: str = "") -> Unavailable:
-        """The error to raise when the broker did not answer, or refused. `about` names what was asked for."""
+        """Return the error to raise when the broker did not answer, or refused. `about` names what was asked
+        for."""
         service = f"Kafka at {self._servers}"
         if error.code() in DENIED:
             remedy = "Grant the right: `convoy acl` lists what each process needs"
@@ -223,7 +224,7 @@ def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:
 
 
 def as_bus_error(error: KafkaError) -> BusError:
-    """The error to raise for one that the client can't get over by itself."""
+    """Return the error to raise for one that the client can't get over by itself."""
     return BusError(f"{error.name()}: {error.str()}")
 
 
@@ -234,7 +235,7 @@ _read_headers = methodcaller("headers")
 
 
 def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
-    """The headers of a message; none if the name of one is not UTF-8. None of ours is like that."""
+    """Return the headers of a message; none if the name of one is not UTF-8. None of ours is like that."""
     try:
         given = _read_headers(message)
     except SystemError:
@@ -246,7 +247,7 @@ def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
 
 
 def as_record(message: "Message[bytes, bytes]") -> Record:
-    """A message without error, as the engines know it."""
+    """Return a message without error, as the engines know it."""
     topic, partition, offset = message.topic(), message.partition(), message.offset()
     # The client's types allow for None: a message without error has all three.
     assert topic is not None and partition is not None and offset is not None
@@ -262,7 +263,7 @@ def as_record(message: "Message[bytes, bytes]") -> Record:
 
 
 def find_leaders(client: Consumer | Producer, topic: str) -> None:
-    """Have a client ask now which brokers lead a topic's partitions.
+    """Make a client ask now which brokers lead a topic's partitions.
 
     By itself, a consumer that is given a partition asks at its next full second. A producer writes nothing
     without a producer id: it asks for one with this answer, or half a second later.
@@ -274,7 +275,7 @@ def find_leaders(client: Consumer | Producer, topic: str) -> None:
 
 
 def as_kafka(partition: TopicPartition, offset: int | None = None) -> KafkaPartition:
-    """A partition, with an offset where there is one, in the client's type."""
+    """Return a partition, with an offset where there is one, in the client's type."""
     if offset is None:
         return KafkaPartition(partition.topic, partition.partition)
     return KafkaPartition(partition.topic, partition.partition, offset)
@@ -289,7 +290,7 @@ def as_offsets(offsets: Mapping[TopicPartition, Committed]) -> list[KafkaPartiti
 
 
 def from_kafka(partition: KafkaPartition) -> TopicPartition:
-    """A partition of the client in our type."""
+    """Return a partition of the client in our type."""
     return TopicPartition(partition.topic, partition.partition)
 
 
@@ -333,18 +334,18 @@ class OwnerThread:
         return await asyncio.shield(asyncio.wrap_future(self.call(work, nested=nested)))
 
     def serve_waiting(self) -> None:
-        """On the thread, within a request: run what waits and may be nested."""
+        """Run the waiting requests that may be nested. Call it on the thread, within a request."""
         while not self._requests.empty():
             self._serve_one()
 
     def serve_until(self, done: "Future[Any]") -> None:
-        """On the thread, within a callback: run nested requests until `done`."""
+        """Run nested requests until `done`. Call it on the thread, within a callback."""
         done.add_done_callback(lambda _: self._requests.put(None))
         while not done.done():
             self._serve_one()
 
     def stop(self) -> None:
-        """On the thread, within its last request: end when all that was asked before is answered."""
+        """End the thread after all earlier requests. Call it on the thread, within its last request."""
         with self._lock:
             self._stopped = True
 

@@ -41,8 +41,8 @@ several records is smaller than what any topic takes."""
 logger = logging.getLogger(__name__)
 
 
-class _Delivery:
-    """Records that are written together, and the answer to who waits for them."""
+class _PendingWrite:
+    """Records that are written together, and the future of their acknowledgement."""
 
     def __init__(self, count: int, answers: "_Answers") -> None:
         self.answer: asyncio.Future[KafkaError | None] = asyncio.get_running_loop().create_future()
@@ -50,7 +50,7 @@ class _Delivery:
         self._left = count
         self._error: KafkaError | None = None
         self.topic = ""
-        """Of the record that was not written."""
+        """The topic of the record that was not written."""
         self._lock = threading.Lock()
 
     def report(self, error: KafkaError | None, message: "Message[bytes, bytes] | None" = None) -> None:
@@ -71,21 +71,21 @@ class _Delivery:
 
 
 class _Answers:
-    """Resolves finished deliveries on the event loop, which is woken once for several."""
+    """Resolves finished writes on the event loop, which is woken once for several."""
 
     def __init__(self) -> None:
-        self._ended: deque[_Delivery] = deque()
+        self._ended: deque[_PendingWrite] = deque()
         self._is_waking = False
 
-    def put(self, delivery: _Delivery) -> None:
-        """Have a delivery resolved. Call it on any thread."""
-        self._ended.append(delivery)
+    def put(self, pending: _PendingWrite) -> None:
+        """Schedule a write to be resolved. Call it on any thread."""
+        self._ended.append(pending)
         if not self._is_waking:
             self._is_waking = True
-            delivery.answer.get_loop().call_soon_threadsafe(self._resolve_all)
+            pending.answer.get_loop().call_soon_threadsafe(self._resolve_all)
 
     def _resolve_all(self) -> None:
-        self._is_waking = False  # first: a delivery that is put later wakes the loop again
+        self._is_waking = False  # first: a write that is put later wakes the loop again
         while self._ended:
             self._ended.popleft().resolve()
 
@@ -123,17 +123,17 @@ class KafkaProducer(Producer):
             raise BusError("this client is closed")
         if not outputs:
             return
-        delivery, client = _Delivery(len(outputs), self._answers), self._producer
+        pending, client = _PendingWrite(len(outputs), self._answers), self._producer
         for number, output in enumerate(outputs):
             try:
-                await self._produce(client, output, delivery)
+                await self._produce(client, output, pending)
             except KafkaException as error:
                 for _ in outputs[number:]:
-                    delivery.report(error.args[0])
+                    pending.report(error.args[0])
                 break
         self._unserved.put(outputs[0].topic)
-        if (problem := await delivery.answer) is not None:
-            raise self._as_error(client, problem, delivery.topic)
+        if (problem := await pending.answer) is not None:
+            raise self._as_error(client, problem, pending.topic)
 
     @override
     async def close(self) -> None:
@@ -150,7 +150,7 @@ class KafkaProducer(Producer):
                 "producer %s is not closed after %.0f s: going on", self.client_id, _DESTROY_SECONDS
             )
 
-    async def _produce(self, client: Client, output: Outgoing, delivery: _Delivery) -> None:
+    async def _produce(self, client: Client, output: Outgoing, pending: _PendingWrite) -> None:
         while True:
             try:
                 client.produce(
@@ -159,7 +159,7 @@ class KafkaProducer(Producer):
                     key_bytes(output.key),
                     _ANY_PARTITION if output.partition is None else output.partition,
                     headers=list(output.headers.items()),
-                    on_delivery=delivery.report,
+                    on_delivery=pending.report,
                 )
                 return
             except BufferError:  # the client's queue is full: wait until some of it is delivered
@@ -186,7 +186,7 @@ class KafkaProducer(Producer):
             client.close()
 
     def _serve(self) -> None:
-        """On the thread: serve delivery reports while there are some to come."""
+        """Serve delivery reports while some are outstanding, until the producer is closed."""
         known = None
         while topic := self._unserved.get():
             client = self._producer

@@ -26,7 +26,7 @@ from codeconvoy.workers.bus.protocol import Reader, Record, TopicPartition
 
 _SLICE_SECONDS = 0.05
 _IDLE_SECONDS = 1.0
-"""After the last read, until the reader stops fetching."""
+"""The reader stops fetching this long after the last read."""
 _CALL_SECONDS = 5.0
 _LATEST = -1
 """The time that stands for the end of a partition."""

@@ -228,8 +228,13 @@ class TreeMerge:
 
 
 def _merge_lines(texts: Sequence[bytes]) -> bytes:
-    """Return git's merge of a node. Empty if it conflicts, or repeats a line that both sides have added."""
+    """Return git's merge of a node.
+
+    Empty if it conflicts, repeats a line that both sides have added, or brings back a line that one side has
+    deleted and the other has moved.
+    """
     merged = (merge_text(Sides(*(text + b"\n" for text in texts))) or b"")[:-1]
     base, ours, theirs, result = (Counter(text.splitlines()) for text in (*texts, merged))
-    repeated = (result - (ours | theirs)).keys() - base.keys()
-    return b"" if any(re.search(rb"\w", line) for line in repeated if line in ours) else merged
+    repeated = ((result - (ours | theirs)).keys() - base.keys()) & ours.keys()
+    revived = {line for line in result if sorted((ours[line], theirs[line])) == [0, base[line]]}
+    return b"" if any(re.search(rb"\w", line) for line in repeated | revived) else merged

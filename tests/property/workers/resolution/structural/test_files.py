@@ -11,6 +11,8 @@ from codeconvoy.workers.resolution.structural.items import Unmergeable
 from tests.support.seeds import seeds
 
 RUNS = 60
+ONCE_FAILED = (60_013, 70_055)
+"""One side deletes a member that the other moves, and git merges the lines without a conflict."""
 LISTS = [
     ("a.py", "class A:\n%s\n", "    # of NAME\n    def NAME(self):\n        return VALUE  # NAME", "\n\n"),
     ("a.py", "dict(\n%s\n)\n", "    NAME=VALUE,  # NAME", "\n"),
@@ -55,7 +57,7 @@ def test_nothing_is_lost_doubled_or_brought_back(path, frame, member, separator)
         return merge_structure(path, Sides(*map(written, versions)), is_checked_later=True).content
 
     base, resolved = {f"n{number}": number for number in range(6)}, 0
-    for seed in seeds(RUNS):
+    for seed in (*seeds(RUNS), *ONCE_FAILED):
         random = Random(seed)
         ours, theirs = edited(random, base, 1), edited(random, base, 2)
         assert merge(base, ours, base) == merge(base, base, ours) == merge(base, ours, ours) == written(ours)

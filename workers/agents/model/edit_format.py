@@ -114,7 +114,7 @@ class EditBlock:
     @property
     def name(self) -> str:
         """How a re-ask names it."""
-        return f"EditBlock {self.number} ({self.path[:200]!r})"
+        return f"Block {self.number} ({self.path[:200]!r})"
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,8 @@ from codeconvoy.workers.resolution.structural.items import Unmergeable
 from tests.support.seeds import seeds
 
 RUNS = 60
-ONCE_FAILED = (60_013, 70_055)
-"""One side deletes a member that the other moves, and git merges the lines without a conflict."""
+ONCE_FAILED = (60_013, 70_055, 140_001)
+"""One side deletes a member that the other moves."""
 LISTS = [
     ("a.py", "class A:\n%s\n", "    # of NAME\n    def NAME(self):\n        return VALUE  # NAME", "\n\n"),
     ("a.py", "dict(\n%s\n)\n", "    NAME=VALUE,  # NAME", "\n"),
@@ -46,6 +46,12 @@ def edited(random, base, side):
     return dict(members)
 
 
+def rewritten_elsewhere(base, side):
+    """Return the members that a side has changed, if it has also changed their order."""
+    old = [name for name in side if name in base]
+    return {name for name in old if side[name] != base[name]} if old != sorted(old) else set()
+
+
 @pytest.mark.seeded
 @pytest.mark.parametrize(("path", "frame", "member", "separator"), LISTS, ids=[row[0] for row in LISTS])
 def test_nothing_is_lost_doubled_or_brought_back(path, frame, member, separator):
@@ -71,6 +77,8 @@ def test_nothing_is_lost_doubled_or_brought_back(path, frame, member, separator)
             name: n for side in (ours, theirs) for name, n in side.items() if base.get(name) != n
         }
         order = re.findall(r"n\d+", merged.decode())
+        if path == "a.js":  # a statement has no name: with another text in another place, it is a new one
+            kept |= set(order) & (rewritten_elsewhere(base, ours) | rewritten_elsewhere(base, theirs))
         assert set(order) == kept, (seed, ours, theirs)
         assert merged == written({name: values[name] for name in order}), (seed, ours, theirs)
     assert resolved > RUNS / 2

@@ -15,10 +15,12 @@ async def cancel(fleet: Fleet, job_id: str, requested_by: str, reason: str) -> N
     Raises:
         Unavailable: the broker can't be reached.
     """
-    await say(fleet, job_id, CancelRequested(requested_by=requested_by, reason=reason), uuid.uuid4().hex)
+    await write_fact(
+        fleet, job_id, CancelRequested(requested_by=requested_by, reason=reason), uuid.uuid4().hex
+    )
 
 
-async def say(fleet: Fleet, job_id: str, payload: FactPayload, nonce: str) -> None:
+async def write_fact(fleet: Fleet, job_id: str, payload: FactPayload, nonce: str) -> None:
     """Write one fact about a job."""
     fact = JobFact(
         fact_id=ids.derived("fact", job_id, type(payload).__name__, nonce),

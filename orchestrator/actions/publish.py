@@ -14,7 +14,7 @@ NOT_PUBLISHED = "not published"
 async def publish(
     fleet: Fleet, workspace: str, change: int, pull_request: PullRequestSpec | None = None
 ) -> str:
-    """Have a workspace published, with this change at least. Gives where it is, or why it is not.
+    """Publish a workspace, at least up to `change`. Return where it is, or why it is not published.
 
     Raises:
         Unavailable: no git worker has answered in time.
@@ -40,7 +40,7 @@ async def publish(
 
 
 async def _check_head(fleet: Fleet, workspace: str) -> bool:
-    """Have the head checked if a gate keeps it from the branch. Return whether that was needed."""
+    """Run the check if the gate keeps the head from the branch. Return whether that was needed."""
     view = await fleet.workspaces().view(workspace)
     if view is None or view.base.gate is None or view.gate.green in (None, view.changes):
         return False

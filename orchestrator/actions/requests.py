@@ -16,7 +16,7 @@ from codeconvoy.schemas.topics import partition_of
 from codeconvoy.workers.bus.protocol import Outgoing, Reader, TopicPartition
 
 ANSWER_SECONDS = 30.0
-"""How long the answer to a submission is waited for."""
+"""The time limit for the answer to a submission."""
 
 
 async def request(
@@ -45,7 +45,7 @@ async def request(
 async def _answer(
     reader: Reader, at: TopicPartition, start: int, key: str, seconds: float
 ) -> SubmissionAnswer | None:
-    """The first answer under a key from an offset on; None if none comes in time."""
+    """Return the first answer under a key from an offset on; None if none comes in time."""
     clock = asyncio.get_running_loop().time
     deadline, position = clock() + seconds, start
     while (left := deadline - clock()) > 0:

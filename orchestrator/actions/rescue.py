@@ -29,10 +29,10 @@ from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
 
 @dataclass(frozen=True, slots=True)
 class Rescued:
-    """What became of a draft that a person has proposed."""
+    """The result of `rescue`."""
 
     task_id: str
-    """Of the person's proposal, which belongs to no job."""
+    """The task id of the person's proposal, which belongs to no job."""
     answer: Answer
     published: str
     """Where the result is, or why it is not published; empty if the draft has not landed."""

@@ -1,133 +1,70 @@
-"""Conflicts that wait for a person, and the proposal by which one is resolved.
+"""Resolves a conflict that waits for a person.
 
 A person's answer is a proposal like any other: for the next round of the same task, made on the newest
 snapshot. The fold decides it, and merges it if files have changed meanwhile.
 """
 
+import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 
 import msgspec
 
 from codeconvoy.orchestrator.actions.own_rounds import wait_for_answer
 from codeconvoy.orchestrator.actions.publish import publish
+from codeconvoy.orchestrator.actions.resolutions import Choice, choose, take
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.conflict_sides import Opened, purpose_of
+from codeconvoy.orchestrator.views.conflict_sides import LoadedConflict, Side, purpose_of
 from codeconvoy.orchestrator.views.conflicts import OpenConflict
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.events import Entry, Strategy
-from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import TaskStatus
-from codeconvoy.schemas.proposals import NOT_QUEUED, Proposed, Terms
-from codeconvoy.schemas.votes import PERSON
-from codeconvoy.workers.resolution.sides import Sides
-from codeconvoy.workers.resolution.text_merge import merge_text
-from codeconvoy.workers.resolution.three_way import Clash, MergedTree
-from codeconvoy.workers.resolution.validate import objections, unreadable
-from codeconvoy.workers.tasks.merges.executor import merged_edits
+from codeconvoy.schemas.proposals import NOT_QUEUED, Proposed
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 
 ANSWER_SECONDS = 60.0
-"""How long an answer is waited for; it may be merged meanwhile."""
+"""The time limit for the answer to a person's proposal, including its merge."""
 
 logger = logging.getLogger(__name__)
 
 
-Choice = Callable[[Clash], bytes]
-"""Gives the content of a file that clashes."""
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """The result of `resolve`."""
+
+    answer: Answer
+    published: str
+    """Where the result is, or why it is not published. Empty for a job, which publishes at its end."""
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether the resolution has landed, or lands after its review."""
+        return self.answer.kind in (AnswerKind.LANDED, AnswerKind.HELD)
 
 
-def take(opened: Opened, *, ours: bool) -> Proposed:
-    """The proposal in which one side wins on lines that both have changed: the workspace's (ours), or the
-    author's. If a file can't be merged line by line, the side's whole file wins."""
-    side = opened.sides.ours if ours else opened.sides.theirs
-    chosen: dict[str, Entry | None] = {}
-    contents: dict[str, bytes] = {}
-    for clash in opened.merged.clashes:
-        content = None if clash.sides is None else _favored(clash.path, clash.sides, ours=ours)
-        if content is None:
-            chosen[clash.path] = side.get(clash.path)
-        else:
-            entry = Entry(blob=blob_id(content), mode=clash.mode)
-            chosen[clash.path], contents[entry.blob] = entry, content
-    return _proposal(opened, chosen, contents)
+async def resolve(
+    fleet: Fleet, opened: LoadedConflict, resolution: Side | Choice, *, force: bool = False
+) -> Resolved:
+    """Resolve a conflict in the user's name, by taking one side or by giving each file's content.
 
-
-def _favored(path: str, sides: Sides, *, ours: bool) -> bytes | None:
-    """The merge in which one side wins, or that side's whole file if the merge is impossible or refused."""
-    whole = sides.ours if ours else sides.theirs
-    if sides.ours is None or sides.theirs is None:
-        return whole
-    merged = merge_text(sides, "ours" if ours else "theirs")
-    return whole if merged is None or objections(path, merged, sides) else merged
-
-
-def choose(opened: Opened, choice: Choice, *, force: bool = False) -> Proposed:
-    """The proposal with these contents for the files that clash.
+    With `force`, a content need not parse.
 
     Raises:
-        BadInput: a content does not parse, or has markers of a conflict in it; or a file was deleted; or no
-            file clashes.
-    """
-    if not opened.merged.clashes:
-        remedy = "Land the merge of both sides: --take theirs"
-        raise BadInput("CONFLICT", "no file clashes, so none needs a content", remedy)
-    chosen: dict[str, Entry | None] = {}
-    contents: dict[str, bytes] = {}
-    for clash in opened.merged.clashes:
-        if clash.sides is None:
-            raise BadInput(clash.path, clash.reason, "Take one side: --take ours or --take theirs")
-        content = choice(clash)
-        held = [side for side in (clash.sides.ours, clash.sides.theirs) if side is not None]
-        against = () if force else unreadable(clash.path, content, held)
-        if against:
-            raise BadInput(clash.path, "; ".join(against), "Correct it, or take it as it is with --force")
-        entry = Entry(blob=blob_id(content), mode=clash.mode)
-        chosen[clash.path], contents[entry.blob] = entry, content
-    return _proposal(opened, chosen, contents)
-
-
-def _proposal(opened: Opened, chosen: Mapping[str, Entry | None], contents: Mapping[str, bytes]) -> Proposed:
-    files = dict(opened.merged.files) | {path: entry for path, entry in chosen.items() if entry is not None}
-    merged = MergedTree(files, opened.merged.merged, ())
-    needs_review = opened.proposed.terms.hold or opened.proposed.approval is not None
-    known = {**opened.sides.contents, **contents}
-    return msgspec.structs.replace(
-        opened.proposed,
-        snapshot=opened.sides.now.number,
-        began=opened.sides.now.number,
-        edits=merged_edits(opened.proposed, opened.sides.now, merged, known),
-        carried=(),
-        reads=(),
-        terms=Terms(
-            strategies=(Strategy.THREE_WAY,),
-            goal=opened.proposed.terms.goal,
-            is_gated=opened.proposed.terms.is_gated,
-            hold=needs_review,
-            protect=opened.proposed.terms.protect,
-        ),
-        approval=None,
-        merge=None,
-        role=PERSON,
-        usage=None,
-    )
-
-
-async def resolve_as(
-    fleet: Fleet, writer: ProposalWriter, opened: Opened, proposed: Proposed, user: str
-) -> tuple[Answer, str]:
-    """Propose a resolution in a person's name. Return its answer, and what `publish_commit` returns.
-
-    Raises:
+        BadInput: a content is refused.
         Unavailable: there is no answer in time.
     """
+    if isinstance(resolution, Side):
+        proposed = await asyncio.to_thread(take, opened, ours=resolution is Side.OURS)
+    else:
+        proposed = await asyncio.to_thread(choose, opened, resolution, force=force)
+    user = user_name()
     signed = msgspec.structs.replace(
         proposed, agent_id=user, summary=f"{purpose_of(opened)} (resolved by {user})"
     )
-    answer = await propose(fleet, writer, opened.conflict, signed)
-    return answer, await publish_commit(fleet, opened.conflict, answer)
+    answer = await propose(fleet, fleet.writer(f"client/{user}"), opened.conflict, signed)
+    return Resolved(answer, await publish_commit(fleet, opened.conflict, answer))
 
 
 async def propose(fleet: Fleet, writer: ProposalWriter, conflict: OpenConflict, proposed: Proposed) -> Answer:
@@ -159,8 +96,9 @@ async def _is_queued(fleet: Fleet, conflict: OpenConflict) -> bool:
 
 
 async def publish_commit(fleet: Fleet, conflict: OpenConflict, answer: Answer) -> str:
-    """Publish the workspace once a commit is taken in: what jobs have made since may wait for that. Gives
-    where it is, or why it is not; empty if the conflict is a job's, which publishes at its end.
+    """Publish the workspace after a conflict without a job is resolved: later changes may wait for that.
+
+    Return where it is, or why it is not published; empty for a job, which publishes at its end.
 
     Raises:
         Unavailable: no git worker has answered in time.
@@ -171,7 +109,7 @@ async def publish_commit(fleet: Fleet, conflict: OpenConflict, answer: Answer) -
 
 
 async def _answer_to_job(fleet: Fleet, conflict: OpenConflict) -> Answer | None:
-    """What a job was answered about a person's round; None: nothing yet."""
+    """Return the outcome of a person's round, as its job has it; None if there is none yet."""
     job = await fleet.jobs().job(conflict.job_id)
     state = job.tasks.get(conflict.task_id) if job is not None else None
     if state is None or (state.status.is_open and state.task.round == conflict.round):

@@ -31,28 +31,28 @@ from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 START_SECONDS = 120.0
-"""The same, if the fleet is just starting."""
+"""The time limit for the answer to a submission while the fleet is starting."""
 CHOICE_SECONDS = 10.0
 """How long the workspace of an accepted job may take to reach the projection."""
 LOOK_SECONDS = 2.0
-"""How long a job is looked for that has no answer."""
+"""The time limit for finding a job in the projection if its submission has no answer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """What would be planned if the job were submitted now."""
+    """The files and tasks that a job would have if it were submitted now."""
 
     spec: JobSpec
-    """With its workspace, and the repository as a worker finds it."""
+    """The job with its workspace, and with the repository as a worker finds it."""
     commit: str
     files: tuple[str, ...]
     absent: tuple[str, ...]
     """Named paths that the commit does not have: they may be created."""
     skipped: tuple[Skipped, ...]
     tasks: tuple[TaskSpec, ...]
-    """Of the first stage; empty where a planner will say."""
+    """The tasks of the first stage; empty if a planner makes them."""
     names_workspace: bool = True
-    """False: the fleet chooses the workspace, and that of `spec` is only the name of the first one."""
+    """If false, the fleet chooses the workspace, and `spec` has only the name of the first one."""
 
     @property
     def submitted(self) -> JobSpec:
@@ -61,7 +61,7 @@ class Preview:
 
 
 def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
-    """Check a job against its repository, and see what it comes to.
+    """Check a job against its repository, and return its files and tasks.
 
     Raises:
         BadInput: the job can't be done; names the field.
@@ -82,7 +82,7 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
 
 
 def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Selection:
-    """The job's files. A complaint about the i-th path names the task that it is of."""
+    """Return the job's files. An error about a path names the task that has it."""
     try:
         return choose(named_paths(spec.tasks))
     except BadInput as bad:
@@ -90,13 +90,13 @@ def _select(spec: JobSpec, choose: Callable[[Sequence[str]], Selection]) -> Sele
 
 
 def _tasks(spec: JobSpec, selection: Selection, commit: str) -> tuple[TaskSpec, ...]:
-    """The first stage's tasks, by the rule of the job's fold."""
+    """Return the first stage's tasks, by the rule of the job's fold."""
     files = tuple(file.path for file in selection.files)
     return planned_tasks(spec, Imported(commit=commit, files=files, absent=tuple(selection.absent)))
 
 
 async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key: str = "") -> str:
-    """Submit a job and wait for the answer; gives the job's id.
+    """Submit a job, wait until it is accepted, and return its id.
 
     If the fleet has the job, but takes long to read its repository, the answer is not waited for. A job that
     is submitted again under the same `key` is not started twice.
@@ -118,7 +118,7 @@ async def submit(fleet: Fleet, spec: JobSpec, *, is_starting: bool = False, key:
 
 
 async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
-    """The workspace of a job that was just submitted; empty if the fleet's choice is not known yet."""
+    """Return the workspace of a job that was just submitted; empty if the fleet's choice is not known yet."""
     if looked.names_workspace:
         return looked.spec.workspace
     try:
@@ -132,7 +132,7 @@ async def workspace_of(fleet: Fleet, looked: Preview, job_id: str) -> str:
 
 
 async def _is_known(fleet: Fleet, job_id: str) -> bool:
-    """Whether the projection has the job. Without a projection nothing is known."""
+    """Return whether the projection has the job; False if the projection is unavailable."""
     try:
         async with asyncio.timeout(LOOK_SECONDS):
             return await fleet.jobs().job(job_id) is not None
@@ -141,7 +141,7 @@ async def _is_known(fleet: Fleet, job_id: str) -> bool:
 
 
 async def write_submission(fleet: Fleet, spec: JobSpec, key: str) -> str:
-    """Submit a job under a key of its own, without waiting; gives the id that it will have.
+    """Submit a job under a key, without waiting. Return the id that it will have.
 
     Raises:
         Unavailable: the broker can't be reached.

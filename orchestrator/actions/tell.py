@@ -1,11 +1,16 @@
-"""Addresses messages and answers to tasks, which later jobs may have continued."""
+"""Sends a message or an answer to the agent of a task, or plans the follow-up if its job has ended."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.requests import send_command
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
-from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_task
+from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_task, task_in
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import AnswerCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.follow_up import follow_up
@@ -14,9 +19,67 @@ from codeconvoy.schemas.job.talk import with_message
 from codeconvoy.schemas.job.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.tasks import Task
 
 
-def message_command(
+@dataclass(frozen=True, slots=True)
+class Told:
+    """The result of `tell`."""
+
+    job: JobState
+    """The job that held the task's conversation when the message was sent."""
+    task: Task
+    taken_by: str = ""
+    """The id of the job that has taken the message: `job`, or a follow-up if `job` has ended meanwhile."""
+    follow_up: JobSpec | None = None
+    """If `job` had ended, the job that delivers the message. The caller submits it, and provides workers."""
+    is_repeated: bool = False
+    """The task had this message already, so nothing was sent."""
+
+
+async def tell(
+    fleet: Fleet,
+    wanted: str,
+    text: str,
+    *,
+    is_answer: bool = False,
+    usd: float | None = None,
+    seen: int | None = None,
+    question: int = 0,
+) -> Told:
+    """Send a text to the agent of a task, or of the latest task that continues it.
+
+    Args:
+        fleet: the connected fleet.
+        wanted: the task's id, or its first characters.
+        text: the message.
+        is_answer: the text answers the agent's open question.
+        usd: the budget of a follow-up; None: the job's again.
+        seen: the number of the last message that the user has seen. With it, a repeated call has no effect.
+        question: the number of the question that the user has read, if it must still be the open one.
+
+    Raises:
+        BadInput: the text is empty or too long, or the task can't take it.
+        Unavailable: no orchestrator answers.
+    """
+    jobs = await fleet.jobs().jobs()
+    job, state = latest_task(jobs, task_in(jobs, wanted)[1].task.task_id)
+    task = state.task
+    if seen is not None and any(one.number > seen and one.text == text for one in task.messages):
+        return Told(job, task, job.job_id, is_repeated=True)
+    if question and (state.question is None or state.question.number != question):
+        raise BadInput("question", "it is not open any more", "Send a message to the agent instead")
+    command = _command_for(state, text, user_name(), is_answer=is_answer)
+    if not takes_messages(job):
+        return Told(job, task, follow_up=plan_follow_up(jobs, {task.task_id: text}, command.by, usd))
+    assert job.spec is not None, "a job with tasks has a spec"
+    if usd not in (None, job.spec.budget.usd):
+        raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")
+    key = "" if seen is None else ids.derived("message", task.task_id, seen, text)
+    return Told(job, task, await send_command(fleet, command, key))
+
+
+def _command_for(
     state: TaskState, text: str, by: str, *, is_answer: bool = False
 ) -> TellCommand | AnswerCommand:
     """Return the command that sends a text to a task.

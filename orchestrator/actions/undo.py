@@ -21,10 +21,10 @@ from codeconvoy.schemas.topics import partition_of
 
 @dataclass(frozen=True, slots=True)
 class Undone:
-    """What became of it."""
+    """The result of `undo`."""
 
     change: int
-    """The last change of the workspace by then."""
+    """The last change of the workspace after the undo."""
     summary: str
     published: str
     """Where the result is, or why it is not published."""
@@ -65,7 +65,7 @@ async def undo(fleet: Fleet, job: JobState, paths: tuple[str, ...]) -> Undone:
 
 
 async def _check_changed(fleet: Fleet, workspace: str, job: JobState, paths: tuple[str, ...]) -> None:
-    """See that the job has changed these files.
+    """Check that the job has changed these files.
 
     Raises:
         BadInput: it has not changed one of them.
@@ -83,7 +83,7 @@ async def _check_changed(fleet: Fleet, workspace: str, job: JobState, paths: tup
 
 
 async def _proposed(log: LogReader, workspace: str, task_id: str, start: int) -> Proposed:
-    """What the git worker has proposed. Without edits it makes no change, and is only on the log."""
+    """Return the git worker's proposal. Without edits it makes no change, and is only on the log."""
     async for _, record in log.of_key(log.topics.proposals, workspace, ProposalRecord, start):
         if record.task_id == task_id and isinstance(record.payload, Proposed):
             return record.payload

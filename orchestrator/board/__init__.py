@@ -1,1 +1,1 @@
-"""The board: a live view of a fleet in the browser. It calls the operations of the command line."""
+"""The board: a live view of a fleet in the browser. It has the views and actions of the command line."""

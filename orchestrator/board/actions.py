@@ -1,4 +1,4 @@
-"""The forms of the board. Each calls the operation of a command, and is safe to send twice."""
+"""The forms of the board. Each calls an action, as the command line does, and is safe to send twice."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -8,26 +8,23 @@ from functools import partial
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.actions.rescue import rescue
-from codeconvoy.orchestrator.actions.resolve import choose, resolve_as, take
-from codeconvoy.orchestrator.actions.retry import plan_retry
+from codeconvoy.orchestrator.actions.resolve import resolve
+from codeconvoy.orchestrator.actions.retry import retry
 from codeconvoy.orchestrator.actions.submit import preview, submit
-from codeconvoy.orchestrator.actions.tell import message_command, plan_follow_up
+from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.actions.vote import cast_vote
 from codeconvoy.orchestrator.board.forms import Form
 from codeconvoy.orchestrator.board.pages.conflict import edited_content, find_conflict, version_of
 from codeconvoy.orchestrator.board.pages.new_job import job_of_form
 from codeconvoy.orchestrator.board.urls import change_url, conflict_url, job_url, task_url
 from codeconvoy.orchestrator.board.visit import Visit
-from codeconvoy.orchestrator.fleet.client import SOURCE, user_name
-from codeconvoy.orchestrator.views.decisions import decision_of
-from codeconvoy.orchestrator.views.lookup import latest_retry, latest_task
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.views.conflict_sides import Side
+from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.task_commands import takes_messages
-from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec
 
 
@@ -66,32 +63,27 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     if (latest := latest_retry(job, await visit.jobs())).job_id != job.job_id:
         return ActionResult("This job continues it already.", job_url(latest.job_id), leaves_page=True)
-    if not job.ended or job.status is JobStatus.SUCCEEDED:
-        raise BadInput(
-            "job", f"it is {job.status}", "Only a job that has ended with work left can be retried"
-        )
-    spec = await plan_retry(visit.fleet, job, form.amount("budget"))
+    if (spec := (await retry(visit.fleet, job, form.amount("budget"))).successor) is None:
+        remedy = "Only a job that has ended with work left can be retried"
+        raise BadInput("job", f"it is {job.status}", remedy)
     return await _start(visit, spec, "A new job continues the unfinished tasks.")
 
 
 async def send_message(visit: Visit, form: Form) -> ActionResult:
     """Send a message or an answer to an agent, as `convoy tell` and `convoy answer` do."""
-    jobs, (_, shown) = await visit.jobs(), await visit.task()
-    job, state = latest_task(jobs, shown.task.task_id)
+    _, shown = await visit.task()
     text, seen, question = form.text("text"), form.number("seen"), form.number("question")
-    here = task_url(state.task)
-    if any(one.number > seen and one.text == text for one in state.task.messages):
-        return ActionResult("This message was sent already.", here)
-    if question and (state.question is None or state.question.number != question):
-        raise BadInput("question", "it is not open any more", "Send a message to the agent instead")
-    command = message_command(state, text, user_name(), is_answer=bool(question))
-    if not takes_messages(job):
-        spec = plan_follow_up(jobs, {command.task_id: text}, command.by)
-        return await _start(visit, spec, "A new job continues the task.")
-    job_id = await send_command(visit.fleet, command, ids.derived("board", command.task_id, seen, text))
-    if job_id != job.job_id:  # it has ended meanwhile
-        return ActionResult("A new job continues the task.", job_url(job_id), leaves_page=True)
-    return ActionResult("Sent.", here)
+    told = await tell(
+        visit.fleet, shown.task.task_id, text, is_answer=bool(question), seen=seen, question=question
+    )
+    continued = "A new job continues the task."
+    if told.follow_up is not None:
+        return await _start(visit, told.follow_up, continued)
+    if told.taken_by != told.job.job_id:
+        return ActionResult(continued, job_url(told.taken_by), leaves_page=True)
+    return ActionResult(
+        "This message was sent already." if told.is_repeated else "Sent.", task_url(told.task)
+    )
 
 
 async def vote(visit: Visit, form: Form) -> ActionResult:
@@ -100,7 +92,7 @@ async def vote(visit: Visit, form: Form) -> ActionResult:
     approved = form.choice("vote", ("approve", "reject")) == "approve"
     if not state.status.is_open:
         raise BadInput("vote", "it is decided already", "The task's page shows all votes")
-    await cast_vote(visit.fleet, decision_of(job, state), approved, user_name(), form.text("comment"))
+    await cast_vote(visit.fleet, job, state, approved=approved, comment=form.text("comment"))
     return ActionResult("Approved." if approved else "Rejected.", job_url(job.job_id))
 
 
@@ -121,19 +113,16 @@ async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
     if form.text("version") != version_of(opened):
         reason = "its files have changed since the page was loaded"
         raise BadInput("conflict", reason, "Nothing was resolved. Copy your edits, and reload the page")
-    if (side := form.choice("take", ("ours", "theirs", "edited"))) == "edited":
-        chosen = partial(
-            choose, opened, partial(edited_content, opened, form, fleet.redact), force=form.has("force")
-        )
-    else:
-        chosen = partial(take, opened, ours=side == "ours")
-    proposed = await asyncio.to_thread(chosen)
-    answer, published = await resolve_as(fleet, fleet.writer(SOURCE), opened, proposed, user_name())
-    conflict = opened.conflict
-    if conflict.job_id and answer.kind in (AnswerKind.LANDED, AnswerKind.HELD):
+    side = form.choice("take", ("ours", "theirs", "edited"))
+    edited = partial(edited_content, opened, form, fleet.redact)
+    resolved = await resolve(
+        fleet, opened, edited if side == "edited" else Side(side), force=form.has("force")
+    )
+    conflict, answer = opened.conflict, resolved.answer
+    if conflict.job_id and resolved.is_accepted:
         message = f"Resolved: {answer.reason}." if answer.reason else "Resolved."
         return ActionResult(message, job_url(conflict.job_id), leaves_page=True)
-    return _landed("resolution", conflict.workspace, answer, published)
+    return _landed("resolution", conflict.workspace, answer, resolved.published)
 
 
 def _landed(what: str, workspace: str, answer: Answer, published: str) -> ActionResult:

@@ -26,7 +26,7 @@ class FileDiff:
 
     path: str
     note: str
-    """Such as `new file`."""
+    """What has happened to the file as a whole, such as `new file`."""
     hunks: str
     lines: int
     added: int
@@ -49,7 +49,7 @@ class ShownDiff:
 
     file: FileDiff
     rows: Sequence[DiffRow] | None
-    """None: it is folded."""
+    """None if the file is folded."""
     paged: Paged | None = None
 
 

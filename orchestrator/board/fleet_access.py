@@ -24,10 +24,10 @@ from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.store.partition_state import LIVE
 
 IDLE_SECONDS = 30.0
-"""Without a visitor, until the connections are closed."""
+"""After this time without a visitor, the connections are closed."""
 PROBE_SECONDS = 2.0
 SILENT_SECONDS = 6.0
-"""Without an answer, until the broker is reported as unavailable."""
+"""After this time without an answer, the broker is reported as unavailable."""
 MAX_CACHED = 200
 
 T = TypeVar("T")

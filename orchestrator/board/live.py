@@ -33,7 +33,7 @@ class Rendered:
 
     view: PageView
     offsets: ProjectionOffsets | None
-    """Read before the view; None if they could not be read."""
+    """The offsets from before the view was read; None if they could not be read."""
     error: ConvoyError | None = None
 
 

@@ -52,7 +52,7 @@ ACTIONS: Mapping[str, Action] = {
 MAX_REQUEST_BYTES = 32 * 2**20
 RENDER_SECONDS = 30.0
 STOP_SECONDS = 10.0
-"""For open pages to get their last update, and actions their answers."""
+"""The time limit for open pages to get their last update, and for actions to end."""
 logger = logging.getLogger(__name__)
 
 

@@ -1,4 +1,4 @@
-"""What a view or an action is given, and what it returns."""
+"""The request that a page or a form is given, and the content that a page returns."""
 
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 
 LIVE_SECONDS, QUIET_SECONDS = 0.7, 30.0
-"""Between two renderings while the logs don't move: with agents at work, and without."""
+"""The time between two renderings while the logs don't move: with agents at work, and without."""
 
 T = TypeVar("T")
 
@@ -89,7 +89,7 @@ class Paged:
     """One page of a long list."""
 
     number: int
-    """From 1."""
+    """The first page is 1."""
     size: int
     total: int
 

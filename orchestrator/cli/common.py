@@ -43,7 +43,7 @@ OutputOption = Annotated[Output, typer.Option("-o", "--output", help="text, or j
 
 
 def stdout() -> Console:
-    """The console of results. Text that is not for a terminal is not wrapped."""
+    """Return the console for results. It wraps lines only on a terminal."""
     console = Console(highlight=False, markup=False, emoji=False)
     if not console.is_terminal:
         console.width = 10_000
@@ -51,7 +51,7 @@ def stdout() -> Console:
 
 
 def stderr() -> Console:
-    """The console of everything else."""
+    """Return the console for notes and errors."""
     return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
 
 
@@ -73,13 +73,13 @@ def print_table(names: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
 
 
 def print_json(value: Any) -> None:
-    """One JSON value on one line of stdout, at once: a reader may be waiting for it."""
+    """Print a value as one line of JSON, and flush it: a reader may be waiting."""
     sys.stdout.buffer.write(msgspec.json.encode(value) + b"\n")
     sys.stdout.buffer.flush()
 
 
 def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]:
-    """A content for `print_json`: as text if it is UTF-8, else in base64."""
+    """Return a content for `print_json`: as text if it is UTF-8, else in base64."""
     try:
         return {"encoding": "utf-8", name: None if content is None else content.decode()}
     except UnicodeDecodeError:
@@ -87,7 +87,7 @@ def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]
 
 
 def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:
-    """A callback that refuses an empty text where one that is left out (None) has a default.
+    """Return a callback that refuses an empty value of a parameter that has a default.
 
     A script whose variable is not set gives an empty one, and does not mean the default: it would cancel
     whichever job is the latest.
@@ -115,7 +115,7 @@ def stored_fleet(*, writes: bool = False) -> Iterator[None]:
 
 
 def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False, writes: bool = False) -> T:
-    """Connect as the settings say, do the work, close.
+    """Connect to the configured fleet, run `work`, and close the connection.
 
     Args:
         work: what to do.
@@ -163,10 +163,10 @@ async def _check_partitions(fleet: Fleet) -> None:
 
 
 def first_line(text: str) -> str:
-    """The text up to the end of its first line."""
+    """Return a text up to its first line break."""
     return text.partition("\n")[0]
 
 
 def when(milliseconds: int) -> str:
-    """A time stamp for people."""
+    """Format a time in UTC."""
     return datetime.fromtimestamp(milliseconds / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

@@ -26,7 +26,7 @@ def _name_values(command: Any, context: Any) -> None:
 
 
 def _value_name(option: TyperOption, context: Any) -> str:
-    """Nothing for a flag, else the choices, else the last word of the option: `--metrics-port PORT`."""
+    """Return nothing for a flag, else the choices, else the option's last word: `--metrics-port PORT`."""
     if option.is_flag:
         return ""
     if option.type_descriptor.is_choice:

@@ -1,4 +1,4 @@
-"""What Ctrl-C does to the job that a command watches."""
+"""Handles Ctrl-C while a command watches a job."""
 
 import asyncio
 import signal
@@ -18,7 +18,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 
 PUBLISH_SECONDS = 300.0
-"""For a cancelled job to publish and end."""
+"""The time limit for a cancelled job to publish and end."""
 _POLL_SECONDS = 0.2
 
 Watch = Callable[[str], Awaitable[JobState]]

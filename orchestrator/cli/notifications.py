@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.cli.common import print_note
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.conflicts import waits
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import Unavailable
@@ -31,7 +31,7 @@ VARIABLE = "CONVOY_NOTIFY"
 COMMAND_SECONDS = 30.0
 JOB_POLL_SECONDS, FLEET_POLL_SECONDS = 1.0, 5.0
 MISSING_POLLS = 600
-"""In a row, after which a job that the projection lacks counts as erased."""
+"""If the projection lacks a job in this many polls in a row, the job counts as erased."""
 _CLAIM_SECONDS = 7 * 24 * 3600
 _OUTPUT_BYTES = 500
 
@@ -41,7 +41,7 @@ class Notification:
     """One event that the user should know of."""
 
     key: str
-    """The same for every observer of the event."""
+    """Identifies the event, and is the same in every process that observes it."""
     event: str
     message: str
     commands: tuple[str, ...]
@@ -63,7 +63,7 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
         commands = (f"convoy approve {task_id[:SHORT_ID]}", f'convoy reject {task_id[:SHORT_ID]} "WHY"')
         yield Notification(f"{task_id}/vote", "decision", f"{name}: the reviewers disagree", commands)
     for task_id, state in job.tasks.items():
-        if waits(state):
+        if awaits_resolution(state):
             message = f"{name}: a conflict on {subject_of(state.task)} waits for you"
             key = f"{task_id}/conflict/{state.task.round}"
             yield Notification(key, "conflict", message, ("convoy conflicts list",))

@@ -11,7 +11,7 @@ from codeconvoy.orchestrator.local.outages import LOOK_SECONDS, REDIS, is_distur
 from codeconvoy.schemas.errors import Unavailable
 
 TRIES = 10
-"""In a row, for which the fleet reports no outage: it takes a moment to notice one, and to recover."""
+"""The failed reads in a row that need no reported outage: the fleet takes a moment to notice one."""
 
 T = TypeVar("T")
 

@@ -86,7 +86,7 @@ def jobs_of_roles(jobs: Iterable[JobState], roles: Collection[str]) -> Iterator[
 
 
 def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:
-    """A message for each unfinished job that workers of the `starting` roles will resume."""
+    """Yield a message for each unfinished job that workers of the `starting` roles will resume."""
     for job in jobs_of_roles(jobs, starting):
         if job.ends_as is None:
             yield (
@@ -96,7 +96,7 @@ def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterato
 
 
 def open_job_lines(jobs: Iterable[JobState]) -> list[str]:
-    """A message for each job that a stopping fleet leaves open."""
+    """Return a message for each job that a stopping fleet leaves open."""
     return [Interrupted.UNFINISHED.format(job=job.job_id) for job in jobs if not job.ended]
 
 

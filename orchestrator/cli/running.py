@@ -114,7 +114,7 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
 
 
 def checked_preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
-    """Look at a job before it is submitted. If only this machine will work on it, it must have all roles."""
+    """Preview a job, and print warnings. If it `runs_here`, this machine must be able to run its roles."""
     from codeconvoy.workers.roles.factory import check_declared  # imports all agents
 
     settings = load_settings()

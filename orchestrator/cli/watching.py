@@ -32,10 +32,10 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.disk_space import ignoring_full_disk
 
-UNHEARD_SECONDS = 30.0
+PROJECTION_SECONDS = 30.0
 """How long a job that was just submitted may take to reach the projection."""
 QUIET_SECONDS = 60.0
-"""Without progress, until a hint is printed."""
+"""After this time without progress, the reason is printed."""
 LAST_EVENTS = 8
 
 
@@ -114,7 +114,7 @@ async def follow(
     projection, settings = fleet.jobs(), load_settings()
     before: JobView | None = None
     clock = asyncio.get_running_loop().time
-    changed_at, told = clock(), False
+    changed_at, is_explained = clock(), False
 
     async def read() -> JobView | None:
         job = await projection.job(job_id)
@@ -122,10 +122,10 @@ async def follow(
 
     while True:
         view = await read_patiently(read)
-        if not told and clock() - changed_at > SETTLE_SECONDS and is_disturbed(settings):
+        if not is_explained and clock() - changed_at > SETTLE_SECONDS and is_disturbed(settings):
             changed_at = clock()  # the cause is printed already
-        if view is None and before is None and clock() - changed_at > UNHEARD_SECONDS:
-            reason = f"job {job_id} has not reached it after {UNHEARD_SECONDS:.0f} s"
+        if view is None and before is None and clock() - changed_at > PROJECTION_SECONDS:
+            reason = f"job {job_id} has not reached it after {PROJECTION_SECONDS:.0f} s"
             raise Unavailable(
                 "projection", reason, "Is `convoy projector` running? `convoy watch` takes the job up again"
             )
@@ -136,12 +136,12 @@ async def follow(
                 with ignoring_full_disk():
                     show(before, view)
             if has_changed:
-                before, changed_at, told = view, clock(), False
+                before, changed_at, is_explained = view, clock(), False
             if job.ended:
                 return job
-            told = told or bool(job.pause_reason(now_ms()))
-        if not told and clock() - changed_at > QUIET_SECONDS:
-            told = True
+            is_explained = is_explained or bool(job.pause_reason(now_ms()))
+        if not is_explained and clock() - changed_at > QUIET_SECONDS:
+            is_explained = True
             standstill = await _explain_standstill(fleet, before)
             with ignoring_full_disk():
                 stderr().print(f"No progress for {QUIET_SECONDS:.0f} s. {standstill}")

@@ -1,12 +1,12 @@
 """Formats numbers and text for people, in a terminal and on the board."""
 
 SHORT_ID = 8
-"""Characters of a job's id that are shown where it is to be typed."""
+"""The number of characters that are shown of an id that the user may type."""
 MAX_LINE_CHARS = 160
 
 
 def duration(seconds: float) -> str:
-    """Such as 8.2 s, 3 min 05 s, 2 h 10 min."""
+    """Format a duration, such as 8.2 s, 3 min 05 s or 2 h 10 min."""
     if seconds < 60:
         return f"{seconds:.1f} s"
     minutes, rest = divmod(round(seconds), 60)
@@ -16,12 +16,12 @@ def duration(seconds: float) -> str:
 
 
 def counted(number: int, noun: str) -> str:
-    """Return a number with its noun: 1 file, 2 files."""
+    """Format a number with its noun: 1 file, 2 files."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def plain(text: str) -> str:
-    """Text from elsewhere (a path, a reason, a model's words) that can't steer a terminal."""
+    """Escape the control characters of untrusted text, so that it can't steer a terminal."""
     return "".join(c if c.isprintable() or c in "\n\t" else f"\\x{ord(c):02x}" for c in text)
 
 

@@ -14,7 +14,7 @@ POLL_SECONDS = 0.5
 
 @dataclass(frozen=True, slots=True)
 class ModelCall:
-    """One call of a task; its texts while they are kept."""
+    """A model call of a task, with its prompt and reply while they are kept."""
 
     call: KeptCall
     prompt: KeptPrompt | None
@@ -22,7 +22,7 @@ class ModelCall:
 
 
 async def turns_of(store: PromptStore, workspace: str, task_id: str) -> Sequence[ModelCall]:
-    """All calls of a task that are kept, in order.
+    """Return all calls of a task that are kept, in order.
 
     Raises:
         Unavailable: Redis can't be reached.

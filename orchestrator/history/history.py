@@ -28,13 +28,13 @@ from codeconvoy.workers.projection.record_reader import RecordReader
 from codeconvoy.workers.source_code.charset import as_utf_8
 
 MAX_BEFORE = 5
-"""Earlier changes of the file that are named as causes."""
+"""The number of earlier changes of a file that are named as causes."""
 _NUMBER = re.compile(r"\d{1,9}\Z")
 _SEE_LOG = "`convoy log FILE` shows what has happened to it"
 
 
 async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tuple[str, str]:
-    """The workspace and path that a user means.
+    """Return the workspace and path that a user means.
 
     Without a workspace it is the only one or, if the fleet has chosen them all for one repository, the one
     that changed the file last.
@@ -58,7 +58,7 @@ async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tu
 
 
 async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str) -> str:
-    """The workspace whose agents changed a file last, or else any file. Empty if the user has to choose."""
+    """Return the workspace that changed a file last, or else any file; empty if the user has to choose."""
     views = [view for name in names if (view := await workspaces.view(name)) is not None]
     ranked = []
     for view in views:
@@ -75,7 +75,7 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
 
 
 async def change_at(workspaces: Workspaces, workspace: str, at: str | None) -> int | None:
-    """The number of the last change at a moment: `at` is a number or a time. None: now.
+    """Return the number of the last change at `at`, which is a number or a time; None for the present.
 
     Raises:
         BadInput: it is neither, or there is no such change.
@@ -100,7 +100,7 @@ async def change_at(workspaces: Workspaces, workspace: str, at: str | None) -> i
 
 
 async def versions_of(fleet: Fleet, workspace: str, path: str, at: int | None) -> Sequence[SeenFile]:
-    """What a file has held up to a change, without contents: the last one is as it was then.
+    """Return the versions of a file up to a change, oldest first and without contents.
 
     Raises:
         BadInput: it has never existed by then.
@@ -116,7 +116,7 @@ async def versions_of(fleet: Fleet, workspace: str, path: str, at: int | None) -
 
 
 async def with_contents(fleet: Fleet, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
-    """The same files with their contents, from the log or from git."""
+    """Return the same files with their contents, from the log or from git."""
     return await FileReader(fleet.workspaces(), fleet.cache).fill(
         workspace, await fleet.workspaces().contents(workspace, files)
     )
@@ -126,7 +126,7 @@ async def with_contents(fleet: Fleet, workspace: str, files: Sequence[SeenFile])
 
 
 async def events_of(log: LogReader, workspace: str, path: str) -> Sequence[Event]:
-    """The events of a file in their order, each once."""
+    """Return the events of a file in their order, each once."""
     found: dict[str, Event] = {}
     async for _, event in log.of_key(log.topics.events, file_key(workspace, path), Event):
         found.setdefault(event.event_id, event)
@@ -144,7 +144,7 @@ class Causes:
     line: int
     text: str
     change: Change
-    """That has written it."""
+    """The change that wrote the line."""
     proposed: Proposed | None
     """The record of the change; None if it was erased."""
     job: JobState | None
@@ -153,7 +153,7 @@ class Causes:
     """The changes of the file that it builds on, the latest first."""
     reviews: Sequence[Event]
     tests: Sequence[Event]
-    """Of versions that hold the change."""
+    """The test runs of versions that include the change."""
 
     @property
     def round(self) -> int:
@@ -231,7 +231,7 @@ async def causes_of(
 
 
 def writer_of(contents: Sequence[bytes], line: int) -> int:
-    """The index of the version that brought a line of the last one.
+    """Return the index of the version that brought a line of the last one.
 
     Args:
         contents: all versions, the first one first.
@@ -241,7 +241,7 @@ def writer_of(contents: Sequence[bytes], line: int) -> int:
 
 
 def writers_of(contents: Sequence[bytes]) -> list[int]:
-    """For each line of the last version, the index of the version that brought it."""
+    """Return for each line of the last version the index of the version that added it."""
     writers = [0] * len(BytesIO(contents[0]).readlines())
     for index, (old, new) in enumerate(pairwise(contents), 1):
         patch = pygit2.Patch.create_from(old, new, flag=DiffOption.FORCE_TEXT, context_lines=0)
@@ -253,6 +253,6 @@ def writers_of(contents: Sequence[bytes]) -> list[int]:
 
 
 def tests_for(job: JobState | None, path: str) -> Sequence[str]:
-    """The tests that a job has for a file."""
+    """Return the tests that a job has for a file."""
     units = job.units.values() if job is not None else ()
     return sorted({unit.test_path for unit in units if unit.path == path and unit.test_path})

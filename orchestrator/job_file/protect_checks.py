@@ -8,7 +8,7 @@ from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.job_spec import JobSpec, TaskKind
 
 MAX_GLOBS, MAX_GLOB_CHARS = 200, 500
-"""Each task and each proposal carries them."""
+"""The limits are low, because each task and each proposal carries the globs."""
 
 
 def protect_problems(spec: JobSpec) -> Iterator[BadInput]:

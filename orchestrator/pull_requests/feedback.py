@@ -31,7 +31,7 @@ class Feedback:
     text: str
     """The message to the agent. Its first line is the commit's title, unless the agent writes one."""
     comment: ForgeComment | None = None
-    """None: it is a CI result."""
+    """None for a CI result."""
     commit: str = ""
     """The commit that a CI result is about."""
 

@@ -41,7 +41,7 @@ class PullRequestWork:
     view: WorkspaceView
     link: PullRequestLink
     jobs: Sequence[JobState]
-    """The oldest first."""
+    """The workspace's jobs, the oldest first."""
     changes: Sequence[Change]
 
     @property

@@ -32,7 +32,7 @@ from codeconvoy.schemas.results import Checked, Reviewed, Tested
 from codeconvoy.workers.engine.fold_consumer import Changes, Observer
 
 JOB_BUCKETS = (10, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400, 28_800, 86_400)
-"""Seconds."""
+"""The bounds of the histogram of durations, in seconds."""
 NEARLY = 0.9
 """A budget of which this share is used is nearly used up."""
 _ENDS = [status for status in JobStatus if status.ended]
@@ -45,7 +45,7 @@ class _OpenJob:
 
     status: JobStatus
     tasks: Mapping[tuple[str, TaskStatus], int]
-    """Open ones, by the role whose turn it is."""
+    """The open tasks, by the role that has to work on them next."""
     merging: Mapping[str, int]
     """Tasks whose proposal is being merged, with the time of the proposal."""
     budget_used: float
@@ -68,7 +68,7 @@ class JobMetrics(Collector, Observer[JobState]):
 
         self._now = now
         self._open: dict[int, dict[str, _OpenJob]] = {}
-        """By partition and id. The scraping thread reads it: its values are never changed in place."""
+        """The open jobs by partition and id. The scraping thread reads it, so no value is mutated."""
         self._seconds = Histogram(
             "convoy_job_seconds",
             "Seconds from a job's submission to its end, when its branch is published, by how it ended",
@@ -80,7 +80,7 @@ class JobMetrics(Collector, Observer[JobState]):
             self._seconds.labels(status)
         self._tasks = counter("tasks", "Tasks that have ended, by role and outcome", role=(), outcome=())
         self._roles: set[str] = set()
-        """Those whose outcomes are exposed."""
+        """The roles whose outcomes are exposed."""
         self._proposals = counter("proposals", "Proposals, by what became of them", outcome=_PROPOSALS)
         text = "Proposals that edited files which had changed since their snapshot"
         self._conflicts = counter("conflicts", text)
@@ -116,7 +116,7 @@ class JobMetrics(Collector, Observer[JobState]):
         self._open.pop(partition, None)
 
     def _follow(self, known: _OpenJob | None, before: JobState | None, after: JobState) -> _OpenJob:
-        """The figures after a change. They cost as much as what has changed, if they were known before."""
+        """Return the figures after a change. If the earlier ones are known, only changed tasks are read."""
         if known is None or before is None:
             known, before = _OpenJob(after.status, {}, {}, 0.0), JobState(job_id=after.job_id)
         tasks, merging = Count(known.tasks), dict(known.merging)
@@ -187,7 +187,7 @@ class JobMetrics(Collector, Observer[JobState]):
     # Gauges -------------------------------------------------------------------------------------
 
     def collect(self) -> Iterator[Metric]:
-        """Called on the thread of the status server."""
+        """Yield the gauges of the open jobs. The status server calls this on its own thread."""
         jobs = [job for known in tuple(self._open.values()) for job in tuple(known.values())]
         statuses = Count(job.status for job in jobs)
         running = GaugeMetricFamily("convoy_jobs", "Jobs that have not ended, by status", labels=["status"])
@@ -222,7 +222,7 @@ class JobMetrics(Collector, Observer[JobState]):
 
 
 def _role_of(state: TaskState) -> str:
-    """The role whose turn it is: merges and the gate's checks are not done by the task's own."""
+    """Return the role that has to work next: merges and the gate's checks have other roles than the task."""
     if state.status is TaskStatus.QUEUED:
         return RUNNER_ROLE
     if state.status is not TaskStatus.MERGING:
@@ -231,5 +231,5 @@ def _role_of(state: TaskState) -> str:
 
 
 def _more(before: Mapping[str, int], after: Mapping[str, int]) -> Iterator[tuple[str, int]]:
-    """The names whose count has grown, with by how much."""
+    """Return the names whose count has grown, each with its increase."""
     return ((name, n - before.get(name, 0)) for name, n in after.items() if n != before.get(name, 0))

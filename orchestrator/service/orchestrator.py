@@ -86,7 +86,7 @@ class Orchestrator(JobConsumer):
             return self._answer(command.submission, Refusal(field="text", reason=reason, remedy="Shorten it"))
 
     def _dispatched(self, job: JobState, command: Dispatch, now: int) -> Outgoing:
-        """A task on its queue. One that fits into no record is given up, as if its worker had done so."""
+        """Return the record that queues a task, or that gives it up if it is too large for a record."""
         task = command.task
         headers = {PRIORITY_HEADER: b"%d" % task.priority} if task.priority else {}
         partition = partition_for(job, task, self._topics.partitions)
@@ -111,7 +111,7 @@ class Orchestrator(JobConsumer):
         return Outgoing(self._topics.proposals, record.workspace, self._codec.encode(record))
 
     def _facts(self, job: JobState, payloads: Iterable[FactPayload], now: int) -> list[Outgoing]:
-        """Facts for a job's own log. Their ids follow from how far that was read."""
+        """Return facts for a job's own log. Their ids are derived from the position in that log."""
         facts = (
             JobFact(
                 fact_id=_fact_id(job, payload, number),
@@ -132,12 +132,12 @@ def _fact_id(job: JobState, payload: FactPayload, number: int) -> str:
 
 
 def _own_context(job: JobState) -> Headers:
-    """The trace context of a job's submission; empty if it had none."""
+    """Return the trace context of a job's submission; empty if it had none."""
     return {TRACEPARENT: job.trace.encode()} if job.trace else {}
 
 
 def _cause(job: JobState, record: Record) -> Headers:
-    """The context for what is written because of a record: the record's own if that is of the job's trace.
+    """Return the trace context of a record's outputs: the record's own, if it is in the job's trace.
 
     Another job's work, a person or a client of another kind may have moved this job, too: what it does then
     still belongs to its own trace.

@@ -37,7 +37,7 @@ MAX_KEY_BYTES = 1_000
 
 
 def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
-    """The job that a submission asks for.
+    """Return the job that a submission asks for.
 
     Raises:
         BadInput: it is no job, or can't be done as it stands.
@@ -121,7 +121,7 @@ class Submissions(FoldConsumer[int]):
         return state + 1, (Outgoing(self._topics.submission_answers, record.key, answer),)
 
     def _submitted(self, submission: Submission, value: bytes, now: int) -> Outgoing:
-        """The submission for the log of its job."""
+        """Return the record that puts a submitted job on the `jobs` log."""
         if len(submission.key) > MAX_KEY_BYTES:
             reason = f"it has {len(submission.key):,} bytes, more than {MAX_KEY_BYTES:,}"
             raise BadInput("key", reason, "Use a shorter one")

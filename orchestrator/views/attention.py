@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.conflicts import OpenConflict, conflict_of, waits
+from codeconvoy.orchestrator.views.conflicts import OpenConflict, awaits_resolution, conflict_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.left_work import may_have_draft
@@ -13,7 +13,7 @@ from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 
 MAX_FAILED = 5
-"""Failed tasks that are listed for one job."""
+"""The number of failed tasks that are listed for one job."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
         job,
         questions=[one for one in states if one.question],
         decisions=open_decisions(job),
-        conflicts=[conflict_of(job, one) for one in states if waits(one)],
+        conflicts=[conflict_of(job, one) for one in states if awaits_resolution(one)],
         failed=[*checked, *failed[4 * MAX_FAILED :]],
         rescuable={one.task.task_id for one in checked if may_have_draft(fleet, one)},
         is_stranded=job.ended and not (is_settled or has_failures),

@@ -18,24 +18,24 @@ from codeconvoy.workers.tasks.merges.sides import MergeSides, read_sides
 
 
 class Side(StrEnum):
-    """Who wins where both sides have changed the same lines."""
+    """One of the two sides of a conflict: the workspace's, or the author's."""
 
     OURS = "ours"
     THEIRS = "theirs"
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class LoadedConflict:
     """A conflict with all that its resolution needs."""
 
     conflict: OpenConflict
     proposed: Proposed
     sides: MergeSides
     merged: MergedTree
-    """What a merge task takes of git's merge; the rest clashes."""
+    """The part of git's merge that a merge task accepts. The other files clash."""
 
 
-async def open_up(log: LogReader, fleet: Fleet, conflict: OpenConflict) -> Opened:
+async def load_conflict(log: LogReader, fleet: Fleet, conflict: OpenConflict) -> LoadedConflict:
     """Read a conflict, and merge what git can.
 
     Raises:
@@ -49,11 +49,11 @@ async def open_up(log: LogReader, fleet: Fleet, conflict: OpenConflict) -> Opene
         raise Unavailable("log", f"the proposal of task {conflict.task_id} is gone", "Do the task again")
     proposed = record.payload
     sides = await read_sides(fleet.files(), conflict.workspace, proposed)
-    return Opened(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
+    return LoadedConflict(conflict, proposed, sides, await asyncio.to_thread(checked_merge, sides))
 
 
 def checked_merge(sides: MergeSides) -> MergedTree:
-    """git's merge, in which a file that a merge task refuses clashes, too."""
+    """Return git's merge, in which a file that a merge task refuses clashes, too."""
     merged = merge_trees(sides.base, sides.ours, sides.theirs, sides.contents)
     refused = {
         file.path: Clash(file.path, "; ".join(against), file.sides, merged.files[file.path].mode)
@@ -81,13 +81,13 @@ async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRe
     return found
 
 
-def purpose_of(opened: Opened) -> str:
-    """What the author of a proposal wanted, in a line: many agents' programs report nothing."""
+def purpose_of(opened: LoadedConflict) -> str:
+    """Return a proposal's summary in one line, or else its goal: many coding agents report none."""
     return (opened.proposed.summary or opened.proposed.terms.goal.strip()).partition("\n")[0]
 
 
-def deleted_by(opened: Opened, clash: Clash) -> Side | None:
-    """The side that has deleted a file which the other one has changed."""
+def deleted_by(opened: LoadedConflict, clash: Clash) -> Side | None:
+    """Return the side that has deleted a file which the other one has changed."""
     if clash.sides is not None:  # it may have another name there
         return None
     is_ours, is_theirs = clash.path in opened.sides.ours, clash.path in opened.sides.theirs
@@ -95,7 +95,7 @@ def deleted_by(opened: Opened, clash: Clash) -> Side | None:
 
 
 def side_diffs(clash: Clash, context: int = 1) -> Iterator[tuple[Side, Sequence[str]]]:
-    """What each side has done to the base, as lines of a unified diff."""
+    """Yield each side's changes of the base, as lines of a unified diff."""
     if clash.sides is not None:
         yield Side.OURS, _diff(clash.sides.base, clash.sides.ours, context)
         yield Side.THEIRS, _diff(clash.sides.base, clash.sides.theirs, context)

@@ -20,7 +20,7 @@ class OpenConflict:
 
     workspace: str
     job_id: str
-    """Empty: it is a commit, which belongs to no job."""
+    """Empty for a commit or a rescued draft, which belong to no job."""
     task_id: str
     round: int
     """The round that a person's proposal is for."""
@@ -28,24 +28,26 @@ class OpenConflict:
     path: str = ""
     """The file that the task is about; empty for a commit, and if a coding agent has found the files."""
     files: tuple[str, ...] = ()
-    """What that agent has edited."""
+    """The files that a coding agent has edited."""
     deadline: int = 0
-    """Milliseconds since the epoch; 0: none."""
+    """When the wait ends, in milliseconds since the epoch; 0: never."""
     proposal: int = -1
-    """Its offset on `proposals`; -1: it has to be looked for."""
+    """The proposal's offset on `proposals`; -1 if it is unknown."""
 
 
 async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
-    """All conflicts that wait for a person: of jobs, then of commits that could not be taken in."""
+    """Return all conflicts that wait for a person, those of jobs first."""
     jobs = await fleet.jobs().jobs()
-    waiting = [conflict_of(job, state) for job in jobs for state in job.tasks.values() if waits(state)]
+    waiting = [
+        conflict_of(job, state) for job in jobs for state in job.tasks.values() if awaits_resolution(state)
+    ]
     log = RecordReader(fleet.bus.reader(), fleet.codec, fleet.topics)
     found = [one if one.path else await _with_files(log, one) for one in waiting]
     return [*found, *await conflicts_without_job(fleet)]
 
 
 async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
-    """The conflicts of commits that could not be taken in, and of rescued drafts."""
+    """Return the conflicts of commits that could not be taken in, and of rescued drafts."""
     found = []
     store, prefix = fleet.store(WORKSPACES), round_field("", "")[:-1]
     for number in range(fleet.topics.partitions):
@@ -62,20 +64,20 @@ def _is_conflict(answer: Answer) -> bool:
 
 
 async def _with_files(log: RecordReader, conflict: OpenConflict) -> OpenConflict:
-    """The conflict of a coding agent, with the files that it has edited."""
+    """Return the conflict of a coding agent, with the files that it has edited."""
     record = await log.proposal(conflict.workspace, conflict.proposal) if conflict.proposal >= 0 else None
     if record is None or not isinstance(record.payload, Proposed):
         return conflict
     return replace(conflict, files=tuple(edit.path for edit in record.payload.edits))
 
 
-def waits(state: TaskState) -> bool:
-    """Whether a task waits for a person to resolve its conflict."""
+def awaits_resolution(state: TaskState) -> bool:
+    """Return whether a task waits for a person to resolve its conflict."""
     return state.status is TaskStatus.HUMAN and not awaits_vote(state)
 
 
 def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
-    """The conflict of a task that waits for a person."""
+    """Return the conflict of a task that waits for a person."""
     return OpenConflict(
         workspace=state.task.workspace,
         job_id=job.job_id,
@@ -88,15 +90,19 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
     )
 
 
-def pick(found: Sequence[OpenConflict], wanted: str) -> OpenConflict:
-    """The conflict of this file, or of the task whose id begins so.
+def find_conflict(found: Sequence[OpenConflict], wanted: str) -> OpenConflict:
+    """Return the conflict of a file, or of the task whose id begins with `wanted`.
 
     Raises:
         BadInput: there is none, or there are several.
     """
     chosen = [one for one in found if wanted in (one.path, *one.files) or one.task_id.startswith(wanted)]
     if not chosen:
-        raise BadInput("CONFLICT", f"{wanted!a} waits for nobody", "`convoy conflicts list` shows what does")
+        raise BadInput(
+            "CONFLICT",
+            f"there is no open conflict for {wanted!a}",
+            "`convoy conflicts list` shows the open ones",
+        )
     if len(chosen) > 1:
         names = ", ".join(one.task_id for one in chosen)
         raise BadInput("CONFLICT", f"{wanted!a} has {len(chosen)} conflicts: {names}", "Give a task's id")

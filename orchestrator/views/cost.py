@@ -8,7 +8,7 @@ from codeconvoy.schemas.job.state import JobState
 
 
 def budget_line(job: JobState) -> str:
-    """What is spent of a job's budget, with what calls in flight may cost; empty where it has none."""
+    """Describe the spent part of a job's budget, and what calls in flight may cost; empty if it has none."""
     if job.spec is None or not has_ledger(job):
         return ""
     ledger = job.ledger
@@ -23,6 +23,6 @@ def budget_line(job: JobState) -> str:
 
 
 def cost_of(usage: Usage) -> str:
-    """What a call has cost: only tokens, if it was free or its price is not known."""
+    """Describe the cost of a call: only in tokens if it was free, or its price is unknown."""
     money = f"${usage.cost_usd:.4f}, " if usage.cost_usd else ""
     return f"{money}{usage.tokens_in} tokens in ({usage.tokens_cached} cached), {usage.tokens_out} out"

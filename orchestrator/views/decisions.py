@@ -1,4 +1,4 @@
-"""Split votes that wait for a person: what the person sees, and which task their vote is for."""
+"""Finds the split votes that wait for a person, and the votes on a task."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""The drafts of tasks: what a coding agent has left in its checkout. People read them, and propose them."""
+"""Reads the drafts of tasks: the edits that a coding agent has left in its checkout."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -83,7 +83,7 @@ async def read_draft(fleet: Fleet, task: Task) -> tuple[Proposed, Sequence[LeftO
 
 
 async def diff_of(files: FileReader, workspace: str, draft: Proposed) -> bytes:
-    """A draft as `git diff` prints it, against the snapshot that it was made on."""
+    """Return a draft as `git diff` prints it, against the snapshot that it was made on."""
     before = [SeenFile(edit.path, edit.base, offset=edit.found_at) for edit in draft.edits if edit.base]
     found = await files.fill(workspace, await files.workspaces.contents(workspace, before))
     with object_store() as store:

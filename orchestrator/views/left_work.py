@@ -17,7 +17,7 @@ from codeconvoy.workers.agents.coding.progress import RedisActivities
 
 MAX_DRAFTS = 5
 DRAFT_SECONDS = 30.0
-"""For stopped agents to store their drafts, and for reading them."""
+"""The time limit for stopped agents to store their drafts, and for reading them."""
 
 
 def job_commands(job: JobState) -> Iterator[tuple[str, str]]:

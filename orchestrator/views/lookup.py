@@ -9,18 +9,18 @@ from codeconvoy.workers.projection.protocol import Jobs
 from codeconvoy.workers.projection.task_records import task_ids
 
 SHOWN = 5
-"""Tasks that a message names."""
+"""The number of ambiguous task ids that an error lists."""
 POLL_SECONDS = 0.2
 SETTLE_SECONDS = 5.0
 """How long a job may take to be found by its whole id."""
 ID_LENGTH = 36
-"""Of a whole job id."""
+"""The length of a whole job id."""
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
 _SEE_JOBS = "`convoy jobs` lists them, `convoy submit` makes one"
 
 
 async def find_task(projection: Jobs, prefix: str) -> tuple[JobState, TaskState]:
-    """The task whose id begins so, with its job.
+    """Return the task whose id begins with `prefix`, and its job.
 
     Raises:
         BadInput: there is none, or there are several.
@@ -104,7 +104,7 @@ def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
 
 
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:
-    """The job with this id, or the only one whose id begins so; None: the latest.
+    """Return the only job whose id begins with `wanted`; the latest job for None.
 
     One that was submitted a moment ago may not have reached the projection: a whole id is waited for.
 

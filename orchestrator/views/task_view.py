@@ -9,10 +9,10 @@ from codeconvoy.orchestrator.views.timeline import PhaseSpan, RoundMark, TaskHis
 from codeconvoy.orchestrator.views.titles import first_line
 from codeconvoy.orchestrator.views.waiting import (
     NOTHING_OBSERVED,
-    Cause,
     Observations,
     Phase,
     Wait,
+    WaitCause,
     trouble_of,
     wait_of,
 )
@@ -47,7 +47,7 @@ class TaskView:
     @property
     def waiting(self) -> str:
         """The reason of a wait that neither the task's status nor its trouble explains."""
-        if self.wait is not None and self.wait.cause in (Cause.NEEDS, Cause.GATE):
+        if self.wait is not None and self.wait.cause in (WaitCause.NEEDS, WaitCause.GATE):
             return self.wait.reason
         return self.activity.waiting if self.activity else ""
 

@@ -50,7 +50,7 @@ def goal_of(spec: JobSpec) -> str:
 
 
 def short_goal(goal: str) -> str:
-    """The first line of a goal, cut to what fits beside other things."""
+    """Return the first line of a goal, cut to `MAX_GOAL_CHARS`."""
     line = first_line(goal)
     return line if len(line) <= MAX_GOAL_CHARS else f"{line[: MAX_GOAL_CHARS - 1]}…"
 

@@ -35,7 +35,7 @@ class Phase(StrEnum):
     GATE = "at the gate"
 
 
-class Cause(Enum):
+class WaitCause(Enum):
     """What an open task waits for."""
 
     NEEDS = auto()
@@ -58,7 +58,7 @@ class Cause(Enum):
 class Wait:
     """Why an open task is not being worked on."""
 
-    cause: Cause
+    cause: WaitCause
     reason: str = ""
     """Empty if the phase explains it."""
     phase: Phase = Phase.WAITING
@@ -85,14 +85,14 @@ class Observations:
 NOTHING_OBSERVED = Observations()
 
 _WAITS: Mapping[TaskStatus, Wait] = {
-    TaskStatus.WAITING: Wait(Cause.FREE_AGENT, "waits for a free agent"),
-    TaskStatus.MERGING: Wait(Cause.MERGE, phase=Phase.MERGING),
-    TaskStatus.QUEUED: Wait(Cause.GATE, phase=Phase.GATE),
-    TaskStatus.HELD: Wait(Cause.REVIEW, phase=Phase.REVIEW),
-    TaskStatus.LAST_CALL: Wait(Cause.STOP, "its deadline has passed"),
-    TaskStatus.VOIDED: Wait(Cause.STOP, "its round is being stopped"),
-    TaskStatus.ASKING: Wait(Cause.ANSWER, "asks a question", Phase.PERSON),
-    TaskStatus.HUMAN: Wait(Cause.RESOLUTION, "has a conflict", Phase.PERSON),
+    TaskStatus.WAITING: Wait(WaitCause.FREE_AGENT, "waits for a free agent"),
+    TaskStatus.MERGING: Wait(WaitCause.MERGE, phase=Phase.MERGING),
+    TaskStatus.QUEUED: Wait(WaitCause.GATE, phase=Phase.GATE),
+    TaskStatus.HELD: Wait(WaitCause.REVIEW, phase=Phase.REVIEW),
+    TaskStatus.LAST_CALL: Wait(WaitCause.STOP, "its deadline has passed"),
+    TaskStatus.VOIDED: Wait(WaitCause.STOP, "its round is being stopped"),
+    TaskStatus.ASKING: Wait(WaitCause.ANSWER, "asks a question", Phase.PERSON),
+    TaskStatus.HUMAN: Wait(WaitCause.RESOLUTION, "has a conflict", Phase.PERSON),
 }
 
 
@@ -101,11 +101,11 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
     if not state.status.is_open:
         return None
     if place := observed.places.get(state.task.task_id):
-        return Wait(Cause.GATE, place, Phase.GATE)
+        return Wait(WaitCause.GATE, place, Phase.GATE)
     if state.waits_for_needs:
-        return Wait(Cause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
+        return Wait(WaitCause.NEEDS, f"waits for {', '.join(need.name for need in unmet_needs(job, state))}")
     if awaits_vote(state):
-        return Wait(Cause.VOTE, "the vote is split", Phase.PERSON)
+        return Wait(WaitCause.VOTE, "the vote is split", Phase.PERSON)
     if state.status is TaskStatus.DISPATCHED:
         return _wait_of_dispatched(state, observed)
     return _WAITS[state.status]
@@ -114,12 +114,12 @@ def wait_of(job: JobState, state: TaskState, observed: Observations = NOTHING_OB
 def _wait_of_dispatched(state: TaskState, observed: Observations) -> Wait | None:
     task = state.task
     if (activity := observed.activities.get(task.task_id)) is not None:
-        return Wait(Cause.MODEL, activity.waiting) if activity.waiting else None
+        return Wait(WaitCause.MODEL, activity.waiting) if activity.waiting else None
     if delay := next((one.reason for one in reversed(state.troubles) if one.round == task.round), ""):
-        return Wait(Cause.OUTAGE, delay)
+        return Wait(WaitCause.OUTAGE, delay)
     if task.role in observed.absent_roles:
-        return Wait(Cause.WORKER, f"no worker of role {task.role} is running")
-    return Wait(Cause.WORKER, NO_WORKER_YET) if task.role in observed.coding_roles else None
+        return Wait(WaitCause.WORKER, f"no worker of role {task.role} is running")
+    return Wait(WaitCause.WORKER, NO_WORKER_YET) if task.role in observed.coding_roles else None
 
 
 def trouble_of(state: TaskState) -> str:

@@ -9,7 +9,7 @@ from urllib.parse import urljoin
 
 from playwright.sync_api import Page, expect
 
-from codeconvoy.orchestrator.actions.cancel import say
+from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.fleet.fleet import Fleet as Connected
 from codeconvoy.schemas.job_facts import JobStatus, TaskDelayed
 from codeconvoy.schemas.tasks import EditWork
@@ -105,7 +105,7 @@ def _event_delays(fleet: Fleet, page: Page, job_id: str, events: int) -> list[fl
             time.monotonic(),
             TaskDelayed(task_id=task_id, round=1, agent_id="bench", reason="outage"),
         )
-        await say(connected, job_id, fact, task_id)
+        await write_fact(connected, job_id, fact, task_id)
         return began
 
     delays = []

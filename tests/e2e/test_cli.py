@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from codeconvoy.orchestrator.views.conflicts import waits
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.proposals import Proposed
 from tests.support.fleets import EDITORS, Done, Fleet, until
@@ -255,7 +255,7 @@ def test_a_conflict_waits_for_a_person_who_resolves_it(fleet: Fleet, tmp_path: P
             fleet.wait_job(job_id, lambda job: job.imported is not None, "the repository is imported")
             nothing_lands.enter_context(fleet["detector"].paused())
         until(lambda: edits_of_a(fleet) == 2, "both have edited the file as it was")
-    fleet.wait_job(job_id, lambda job: any(map(waits, job.tasks.values())), "a person is asked")
+    fleet.wait_job(job_id, lambda job: any(map(awaits_resolution, job.tasks.values())), "a person is asked")
     [conflict] = fleet.convoy("conflicts", "list", "-o", "json").good().json()
     assert (conflict["path"], conflict["job_id"]) == ("a.py", job_id)
     [clash] = fleet.convoy("conflicts", "show", "a.py", "-o", "json").good().json()["files"]

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator.actions.cancel import say
+from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.submit import submit
 from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -293,7 +293,7 @@ def test_forgetting_takes_one_workspace_and_leaves_the_others(run: Run) -> None:
         async with projecting(fleet):
             await append(fleet, opened(), added(1), added(2), opened("w2"), added(1, "w2"), added(3, "w2"))
             job_id = uuid.uuid4().hex
-            await say(fleet, job_id, JobSubmitted(spec=job), "")
+            await write_fact(fleet, job_id, JobSubmitted(spec=job), "")
             await until_projected(fleet, "w", 2)
             await until_projected(fleet, "w2", 2)
 

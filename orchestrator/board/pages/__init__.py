@@ -1,1 +1,1 @@
-"""The views of the board. Each reads what its template shows, and changes nothing."""
+"""The pages of the board. Each reads what its template shows, and changes nothing."""

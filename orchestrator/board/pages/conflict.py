@@ -12,14 +12,14 @@ from codeconvoy.orchestrator.board.text import displayed
 from codeconvoy.orchestrator.board.visit import NotFound, PageView, Visit
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.views.conflict_sides import (
-    Opened,
+    LoadedConflict,
     Side,
     deleted_by,
-    open_up,
+    load_conflict,
     purpose_of,
     side_diffs,
 )
-from codeconvoy.orchestrator.views.conflicts import conflict_of, conflicts_without_job, waits
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution, conflict_of, conflicts_without_job
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.redact import Redact
@@ -66,7 +66,7 @@ async def show(visit: Visit) -> PageView:
     return PageView("conflict.html", "Conflict", values)
 
 
-async def find_conflict(visit: Visit) -> Opened:
+async def find_conflict(visit: Visit) -> LoadedConflict:
     """Read the conflict that the URL names.
 
     Raises:
@@ -74,23 +74,25 @@ async def find_conflict(visit: Visit) -> Opened:
     """
     fleet, workspace, task_id = visit.fleet, visit.given["workspace"], visit.given["task"]
     states = ((job, job.tasks.get(task_id)) for job in await visit.jobs())
-    waiting = [conflict_of(job, state) for job, state in states if state is not None and waits(state)]
+    waiting = [
+        conflict_of(job, state) for job, state in states if state is not None and awaits_resolution(state)
+    ]
     for conflict in waiting or await conflicts_without_job(fleet):
         if (conflict.workspace, conflict.task_id) == (workspace, task_id):
             view = await fleet.workspaces().view(workspace)
             log = reader_of(fleet)
-            read = partial(open_up, log, fleet, conflict)
+            read = partial(load_conflict, log, fleet, conflict)
             return await visit.from_log(("conflict", task_id), (conflict, view and view.changes), read)
     raise NotFound("conflict", "it does not wait for a person", "It may be resolved already")
 
 
-def version_of(opened: Opened) -> str:
+def version_of(opened: LoadedConflict) -> str:
     """Identify what a person has seen of a conflict. Changes of other files don't matter."""
     entries = [(clash.path, opened.sides.ours.get(clash.path)) for clash in opened.merged.clashes]
     return ids.derived("conflict", opened.conflict.round, repr(entries))
 
 
-def edited_content(opened: Opened, form: Form, redact: Redact, clash: Clash) -> bytes:
+def edited_content(opened: LoadedConflict, form: Form, redact: Redact, clash: Clash) -> bytes:
     """Return the content that a form has for a file, with the file's own line ends.
 
     Raises:
@@ -102,7 +104,7 @@ def edited_content(opened: Opened, form: Form, redact: Redact, clash: Clash) -> 
     return form.text(name).replace("\n", "\r\n" if b"\r\n" in _both_sides(clash) else "\n").encode()
 
 
-def _shown(visit: Visit, opened: Opened, clash: Clash) -> ShownClash:
+def _shown(visit: Visit, opened: LoadedConflict, clash: Clash) -> ShownClash:
     sides = {
         side: shown_diffs(visit, [file_diff(clash.path, "".join(f"{line}\n" for line in lines))])
         for side, lines in side_diffs(clash, CONTEXT_LINES)

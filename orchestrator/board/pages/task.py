@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.board.text import terminal_text
 from codeconvoy.orchestrator.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.history.conversations import turns_of
 from codeconvoy.orchestrator.views.attention import is_rescued
-from codeconvoy.orchestrator.views.conflicts import waits
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.drafts import patch_of
 from codeconvoy.orchestrator.views.left_work import may_have_draft
 from codeconvoy.orchestrator.views.lookup import continuations
@@ -70,7 +70,7 @@ async def show(visit: Visit) -> PageView:
         "activity": lane.activity,
         "answer": lane.answer,
         "decisions": [one for one in view.decisions if task.task_id in (one.task_id, one.author)],
-        "has_conflict": waits(state),
+        "has_conflict": awaits_resolution(state),
         "votes": lane.votes or _votes_on_file(job, state),
         "entries": entries[len(entries) - paged.end : len(entries) - paged.first],
         "paged": paged,

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 
 SHOWN = 20
-"""Differences that are listed."""
+"""The number of differences that are listed."""
 
 
 def audit_command(
@@ -63,7 +63,7 @@ async def _others_than(fleet: Fleet, wanted: str) -> set[str]:
 
 
 def sources_of(fleet: Fleet) -> Sources:
-    """What an audit of this fleet reads."""
+    """Return the logs and stores that an audit of this fleet reads."""
     return Sources(
         bus=fleet.bus,
         codec=fleet.codec,

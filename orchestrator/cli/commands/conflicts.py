@@ -9,7 +9,8 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 
-from codeconvoy.orchestrator.actions.resolve import Choice, choose, resolve_as, take
+from codeconvoy.orchestrator.actions.resolutions import Choice
+from codeconvoy.orchestrator.actions.resolve import Resolved, resolve
 from codeconvoy.orchestrator.cli.common import (
     Output,
     OutputOption,
@@ -21,20 +22,18 @@ from codeconvoy.orchestrator.cli.common import (
     when,
     with_fleet,
 )
-from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.views.conflict_sides import (
-    Opened,
+    LoadedConflict,
     Side,
     deleted_by,
-    open_up,
+    load_conflict,
     purpose_of,
     side_diffs,
 )
-from codeconvoy.orchestrator.views.conflicts import OpenConflict, open_conflicts, pick
-from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.orchestrator.views.conflicts import OpenConflict, find_conflict, open_conflicts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.resolution.sides import Sides
@@ -84,14 +83,14 @@ def list_conflicts(output: OutputOption = Output.TEXT) -> None:
 
 
 def files_of(conflict: OpenConflict) -> str:
-    """What a conflict is about, in a few words."""
+    """Name the files of a conflict in a few words."""
     if conflict.path or not conflict.job_id:
         return conflict.path or "a commit"
     return first_names(conflict.files, FILES_SHOWN)
 
 
 def conflict_json(conflict: OpenConflict) -> dict[str, Any]:
-    """An open conflict as plain values."""
+    """Return an open conflict as plain values."""
     names = ("workspace", "job_id", "task_id", "round", "path", "files", "deadline", "reason")
     return {name: getattr(conflict, name) for name in names}
 
@@ -104,7 +103,7 @@ def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspa
     ```
     """
 
-    async def work(fleet: Fleet, opened: Opened) -> Opened:
+    async def work(fleet: Fleet, opened: LoadedConflict) -> LoadedConflict:
         return opened
 
     opened = _with_conflict(conflict, workspace, work)
@@ -135,7 +134,7 @@ def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspa
 _STYLES = {"+": "green", "-": "red", "@": "cyan"}
 
 
-def resolve(
+def resolve_conflict(
     conflict: ConflictArgument,
     side: Annotated[
         Side | None,
@@ -168,15 +167,12 @@ def resolve(
     if sum((side is not None, content is not None, bool(merge_tool))) != 1:
         raise BadInput("resolve", "one answer is needed", "Give --take, --file or --merge-tool")
 
-    async def work(fleet: Fleet, opened: Opened) -> tuple[Answer, str]:
-        if side is not None:
-            proposed = take(opened, ours=side is Side.OURS)
-        else:
-            choice = _file_choice(opened, content) if content is not None else _tool_choice(merge_tool)
-            proposed = choose(opened, choice, force=force)
-        return await resolve_as(fleet, fleet.writer(f"client/{user_name()}"), opened, proposed, user_name())
+    async def work(fleet: Fleet, opened: LoadedConflict) -> Resolved:
+        resolution = side or (_file_choice(opened, content) if content else _tool_choice(merge_tool))
+        return await resolve(fleet, opened, resolution, force=force)
 
-    answer, published = _with_conflict(conflict, workspace, work)
+    resolved = _with_conflict(conflict, workspace, work)
+    answer, published = resolved.answer, resolved.published
     if output is Output.JSON:
         values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
         print_json(values | {"published": published})
@@ -185,22 +181,24 @@ def resolve(
         stdout().print(
             plain(f"{answer.kind}{more}" + (f", {published}" if published else "")), soft_wrap=True
         )
-    raise typer.Exit(0 if answer.kind in (AnswerKind.LANDED, AnswerKind.HELD) else 1)
+    raise typer.Exit(0 if resolved.is_accepted else 1)
 
 
-def _with_conflict(wanted: str, workspace: str | None, work: Callable[[Fleet, Opened], Awaitable[T]]) -> T:
+def _with_conflict(
+    wanted: str, workspace: str | None, work: Callable[[Fleet, LoadedConflict], Awaitable[T]]
+) -> T:
     """Find a conflict, read it, and do something with it."""
 
     async def run(fleet: Fleet) -> T:
         found = [one for one in await open_conflicts(fleet) if workspace in (None, one.workspace)]
-        chosen = pick(found, wanted)
-        return await work(fleet, await open_up(reader_of(fleet), fleet, chosen))
+        chosen = find_conflict(found, wanted)
+        return await work(fleet, await load_conflict(reader_of(fleet), fleet, chosen))
 
     return with_fleet(run, writes=True)
 
 
-def _file_choice(opened: Opened, file: Path) -> Choice:
-    """The content of one file.
+def _file_choice(opened: LoadedConflict, file: Path) -> Choice:
+    """Return a choice that gives the content of a file.
 
     Raises:
         BadInput: it can't be read, or several files clash.
@@ -224,7 +222,7 @@ def _tool_choice(command: str) -> Choice:
 
 
 def run_merge_tool(path: str, sides: Sides, command: str) -> bytes:
-    """What a user's merge tool makes of both sides. MERGED begins as git's merge, with markers.
+    """Run the user's merge tool, and return its result. MERGED begins as git's merge, with markers.
 
     Raises:
         BadInput: the tool failed.

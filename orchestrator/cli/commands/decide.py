@@ -7,10 +7,9 @@ import typer
 from codeconvoy.orchestrator.actions.vote import cast_vote
 from codeconvoy.orchestrator.cli.arguments import TaskArgument
 from codeconvoy.orchestrator.cli.common import Output, OutputOption, print_json, stdout, with_fleet
-from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
+from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.lookup import find_task
 from codeconvoy.orchestrator.views.titles import short_goal
 
@@ -45,9 +44,8 @@ def reject(task: TaskArgument, comment: Comment = "", output: OutputOption = Out
 
 def _decide(task: str, approved: bool, comment: str, output: Output) -> None:
     async def work(fleet: Fleet) -> OpenDecision:
-        decision = decision_of(*await find_task(fleet.jobs(), task))
-        await cast_vote(fleet, decision, approved, user_name(), comment)
-        return decision
+        job, state = await find_task(fleet.jobs(), task)
+        return await cast_vote(fleet, job, state, approved=approved, comment=comment)
 
     decided = with_fleet(work, writes=True)
     if output is Output.JSON:

@@ -139,7 +139,7 @@ def skip_record(
 
 
 def pick(found: Mapping[str, Letter], wanted: Sequence[str]) -> list[Letter]:
-    """The letters with these ids.
+    """Return the dead letters with these ids.
 
     Raises:
         BadInput: there is no such letter.
@@ -151,5 +151,5 @@ def pick(found: Mapping[str, Letter], wanted: Sequence[str]) -> list[Letter]:
 
 
 def as_json(letter: Letter) -> dict[str, object]:
-    """A dead letter for programs, without its bytes."""
+    """Return a dead letter as plain values, without its bytes."""
     return {"id": letter.id, "key": plain(letter.key), "retried_to": letter.retried_to, "letter": letter.told}

@@ -41,7 +41,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.sandbox.scratch import remove_tree
 
 DELETE_SECONDS = 60.0
-"""For a local broker to set aside the partitions of deleted topics."""
+"""The time limit for a local broker to set aside the partitions of deleted topics."""
 _POLL_SECONDS = 0.1
 
 
@@ -150,7 +150,7 @@ def _erase_files(settings: Settings) -> Iterator[str]:
 
 
 def _left(known: Known, *, is_local: bool) -> list[str]:
-    """What is not erased without --topics, a line each."""
+    """Return a line for each thing that only --topics erases."""
     left = ["branches in git, mirrors of repositories in CONVOY_CACHE, backups and logs of processes"]
     left.append(
         f"the logs: {known.proposals} proposals with all contents, what follows from them, and the facts "

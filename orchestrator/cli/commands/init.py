@@ -42,7 +42,7 @@ from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_t
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
 
 DEFAULT_BUDGET = 20.0
-"""Dollars for each job."""
+"""The proposed budget of each job, in dollars."""
 _UNKNOWN = ProjectKind("", "", "")
 
 

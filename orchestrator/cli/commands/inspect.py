@@ -60,7 +60,7 @@ def state(
 
 
 def state_json(file: SeenFile) -> dict[str, Any]:
-    """A file as plain values."""
+    """Return a file as plain values."""
     return {
         "path": file.path,
         "change": file.change,

@@ -35,7 +35,7 @@ from codeconvoy.workers.running_time import run_in_running_time
 
 NO_METRICS = -1
 THREADS = 6
-"""For blocking work (git, merges, parsing) of one component."""
+"""The threads for the blocking work (git, merges, parsing) of one component."""
 logger = logging.getLogger(__name__)
 
 InstanceOption = Annotated[

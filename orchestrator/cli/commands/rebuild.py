@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.operations.rebuild import Rebuilt, length, rebuild
 
 NAMED = 3
-"""Fields that differed which are shown; `-o json` has more."""
+"""The number of differing fields that are named; `-o json` has more."""
 
 
 def rebuild_projection(output: OutputOption = Output.TEXT) -> None:

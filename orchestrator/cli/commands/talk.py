@@ -5,8 +5,7 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.requests import send_command
-from codeconvoy.orchestrator.actions.tell import message_command, plan_follow_up
+from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.cli.arguments import TaskArgument
 from codeconvoy.orchestrator.cli.common import (
     Output,
@@ -18,14 +17,10 @@ from codeconvoy.orchestrator.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.cli.running import resume, run_spec
-from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.local.leases import has_fleet
-from codeconvoy.orchestrator.views.lookup import latest_task, task_in
-from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.task_commands import takes_messages
 
 TextArgument = Annotated[str, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
 FollowUpBudget = Annotated[
@@ -38,7 +33,7 @@ FollowUpBudget = Annotated[
 ]
 
 
-def tell(
+def tell_agent(
     task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
 ) -> None:
     """Send a message to the agent of a task.
@@ -54,7 +49,7 @@ def tell(
     _send(task, text, budget, output, is_answer=False)
 
 
-def answer(
+def answer_agent(
     task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
 ) -> None:
     """Answer the question of an agent.
@@ -74,24 +69,16 @@ def _send(task: str, text: str, budget: float | None, output: Output, *, is_answ
     check_text(text)
     was_down = not has_fleet(load_settings())
     with stored_fleet(writes=True):
-        jobs = with_fleet(lambda fleet: fleet.jobs().jobs())
-        job, state = latest_task(jobs, task_in(jobs, task)[1].task.task_id)
-        command = message_command(state, text, user_name(), is_answer=is_answer)
-        if not takes_messages(job):
-            spec = plan_follow_up(jobs, {command.task_id: text}, command.by, budget)
+        told = with_fleet(lambda fleet: tell(fleet, task, text, is_answer=is_answer, usd=budget), writes=True)
+        job, task_id = told.job, told.task.task_id
+        assert job.spec is not None, "a job with tasks has a spec"
+        if (spec := told.follow_up) is not None:
             limit = f", with a budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
             print_note(f"Job {job.job_id} has ended. A new job continues the task{limit}")
             run_spec(spec, output)
-            return
-        assert job.spec is not None, "a job with tasks has a spec"
-        if budget not in (None, job.spec.budget.usd):
-            raise BadInput(
-                "--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out"
-            )
-        job_id = with_fleet(lambda fleet: send_command(fleet, command), writes=True)
-        if was_down or job_id != job.job_id:  # no other command keeps a fleet running for that job
-            resume(job_id, job.spec, output)
+        elif was_down or told.taken_by != job.job_id:  # no other command keeps a fleet running for that job
+            resume(told.taken_by, job.spec, output)
         elif output is Output.JSON:
-            print_json({"job_id": job_id, "task_id": command.task_id})
+            print_json({"job_id": told.taken_by, "task_id": task_id})
         else:
-            stdout().print(f"Sent. Follow the agent: convoy task show {command.task_id[:SHORT_ID]} --follow")
+            stdout().print(f"Sent. Follow the agent: convoy task show {task_id[:SHORT_ID]} --follow")

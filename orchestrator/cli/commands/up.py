@@ -53,7 +53,7 @@ MAX_WORKERS = 64
 _POLL_SECONDS = 0.2
 _LIST_SECONDS = 5.0
 STYLES = {State.RUNNING: "green", State.STARTING: "cyan", State.DRAINING: "cyan", State.STOPPED: "dim"}
-"""All others are red."""
+"""The colour of each state of a process. Any other state is red."""
 
 
 class BrokerChoice(StrEnum):
@@ -113,20 +113,20 @@ def up(
         return _serve_leases(settings, FORCES[broker])
     known = roles_of(settings)
     credentials = credentials_of(settings, known, os.environ)
-    started, left, untold = asyncio.run(choose_roles(known, credentials, roles))
+    started, left, unchecked = asyncio.run(choose_roles(known, credentials, roles))
     console = stdout()
     with terminating(), ExitStack() as stack:
         stack.enter_context(only_here(settings.data))
         stack.enter_context(housekeeping(settings.data, settings.cache))
         connection = bring_up(settings, FORCES[broker], partial(console.print, soft_wrap=True), stack)
         environment = child_environment(settings, connection)
-        _tell(console, settings, connection, left)
+        _print_start(console, settings, connection, left)
         board = stack.enter_context(standing_board(settings_at(settings, connection)))
         console.print(f"Board: {board.to()}", soft_wrap=True)
         redis = asyncio.run(look_at_redis(connection.redis, connection.prefix))
         if redis.grade is Grade.BAD:  # the fleet waits until it is mended
             console.print(f"{plain(redis.says)} {plain(redis.remedy)}", soft_wrap=True)
-        for note in untold:
+        for note in unchecked:
             console.print(f"Key and model were not checked: {note}", soft_wrap=True)
         services = fleet_services(settings.data.resolve(), started, workers, separate=separate)
         asyncio.run(
@@ -156,7 +156,9 @@ def _serve_leases(settings: Settings, force: Force) -> None:
         asyncio.run(OnDemandFleet(settings, connection, follow_detached).run(first))
 
 
-def _tell(console: Console, settings: Settings, connection: Connection, left: Mapping[str, BadInput]) -> None:
+def _print_start(
+    console: Console, settings: Settings, connection: Connection, left: Mapping[str, BadInput]
+) -> None:
     console.print(f"Logs: {settings.data / 'logs'}. Addresses: {settings.data / FLEET_FILE}.")
     if settings.data.resolve() != find_data().resolve():
         console.print(f"Other commands find this fleet with CONVOY_DATA={settings.data.resolve()}")
@@ -195,12 +197,12 @@ async def _supervise(
     end = partial(stop_or_hurry, stop, hurry)
     if supervised:
         call_at_end_of_input(asyncio.get_running_loop(), end)
-    teller, began = _Teller(console), now_ms()
+    printer, began = _StatePrinter(console), now_ms()
     is_live = live and console.is_terminal
     supervisor = Supervisor(
-        services, environment, changed=(lambda child: None) if is_live else teller.changed
+        services, environment, changed=(lambda child: None) if is_live else printer.changed
     )
-    teller.children = supervisor.children
+    printer.children = supervisor.children
     view = Live(console=console, refresh_per_second=2, get_renderable=lambda: fleet_view(supervisor.children))
     stop_signals = on_signals(end, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
     with stop_signals, view if is_live else nullcontext():
@@ -210,7 +212,7 @@ async def _supervise(
             async with connect(settings_at(settings, connection), os.environ) as fleet:
                 await create_topics(fleet)
                 if not is_live:
-                    teller.topics_are_ready()
+                    printer.topics_are_ready()
                 while not supervising.done() and not await _report_resumed(fleet, roles, began, console):
                     await asyncio.wait([supervising], timeout=_POLL_SECONDS)
                 notifying = asyncio.create_task(follow_all(fleet, began, stop))
@@ -249,7 +251,7 @@ async def _report_open(fleet: Fleet, console: Console) -> None:
             console.print(line, soft_wrap=True)
 
 
-class _Teller:
+class _StatePrinter:
     """Prints changes as lines, if there is no live view."""
 
     def __init__(self, console: Console) -> None:
@@ -258,18 +260,18 @@ class _Teller:
         self.children: tuple[Child, ...] = ()
 
     def changed(self, child: Child) -> None:
-        """A child's state has changed."""
+        """Print the new state of a process."""
         if child.state in (State.WAITING, State.CRASH_LOOP):
-            self._say(f"{child.service.name}: {child.state}, {plain(child.said)}")
+            self._print(f"{child.service.name}: {child.state}, {plain(child.said)}")
         elif child.state is State.UNHEALTHY:
             problems = "; ".join(child.status.problems) if child.status else "it does not answer"
-            self._say(f"{child.service.name}: unhealthy: {plain(problems)}")
+            self._print(f"{child.service.name}: unhealthy: {plain(problems)}")
         elif child.state in (State.RUNNING, State.DRAINING):
-            self._say(f"{child.service.name}: {child.state}")
+            self._print(f"{child.service.name}: {child.state}")
         self._report_if_up()
 
     def topics_are_ready(self) -> None:
-        """The broker serves all partitions."""
+        """Note that the broker serves all partitions."""
         self._has_topics = True
         self._report_if_up()
 
@@ -277,15 +279,15 @@ class _Teller:
         is_running = all(each.state is State.RUNNING for each in self.children)
         if is_running and self._has_topics and not self._is_up:
             self._is_up = True
-            self._say(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")
+            self._print(f"The fleet is up: {len(self.children)} processes. Now: convoy run JOB.yaml")
 
-    def _say(self, line: str) -> None:
+    def _print(self, line: str) -> None:
         with ignoring_full_disk():
             self._console.print(line, soft_wrap=True)
 
 
 def fleet_view(children: Sequence[Child]) -> Group:
-    """The live view: problems, then a line for each process, and for each component of one that has several.
+    """Render the problems, then a line for each process, and for each component if it has several.
 
     In the table, a long problem would leave no room for the names.
     """
@@ -316,7 +318,7 @@ def fleet_view(children: Sequence[Child]) -> Group:
 
 
 def _figures(*found: Figures) -> tuple[str, str, str]:
-    """Their sums, as cells of the table."""
+    """Return the sums of the components' figures, as cells of the table."""
     return (
         str(sum(one.in_flight for one in found)),
         str(sum(one.queued for one in found)),

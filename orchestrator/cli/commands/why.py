@@ -77,7 +77,7 @@ def why(
 
 
 def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
-    """The answer for people. `turns` are the calls of the change's round that are kept."""
+    """Format the causes of a line. `turns` are the kept model calls of the change's round."""
     change, proposed, usage = found.change, found.proposed, found.proposed.usage if found.proposed else None
     goal = f": {first_line(found.task.task.goal)}" if found.task else ""
     rows: list[tuple[str, str]] = [
@@ -120,7 +120,7 @@ def _brief(change: Change) -> str:
 
 
 def why_json(found: Causes) -> dict[str, Any]:
-    """The answer as plain values."""
+    """Return the causes of a line as plain values."""
     usage = found.proposed.usage if found.proposed else None
     return {
         "path": found.path,

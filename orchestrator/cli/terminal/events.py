@@ -119,7 +119,7 @@ def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
 
 
 def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
-    """Tasks that are delayed since the look before, a line for each role and cause."""
+    """Yield a line for each role and cause of the tasks that were newly delayed."""
     found: dict[tuple[str, str], list[TaskState]] = {}
     for task_id, state in after.tasks.items():
         old = before.tasks.get(task_id) if before else None
@@ -133,7 +133,7 @@ def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
 
 
 def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
-    """Pauses that have begun since the look before, or that have ended if they were the whole fleet's."""
+    """Yield a line for a new pause, and for the end of a pause of the whole fleet."""
     reason = after.pause_reason(after.updated_at)
     if reason and (before is None or before.pause_reason(after.updated_at) != reason):
         yield f"paused: {plain(reason)}"
@@ -144,7 +144,7 @@ def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
 
 
 def gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
-    """What has happened at the gate between two looks, and how the branch has grown, a line each."""
+    """Yield a line for each event at the gate between two views, and for new commits on the branch."""
     yield from gate_changes(view.job, before.observed.gate if before else None, view.observed.gate)
     old, new = before.job.published if before else None, view.job.published
     held = old.commits if old else view.job.since  # what earlier jobs have published is no news
@@ -153,7 +153,7 @@ def gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
 
 
 def edits(before: JobView | None, view: JobView) -> Iterator[str]:
-    """What coding agents have edited or begun to wait for between two looks, a line each."""
+    """Yield a line for each coding agent that has edited a file, or begun to wait, between two views."""
     for task_id, activity in view.observed.activities.items():
         known = before.observed.activities.get(task_id) if before else None
         has_edited = activity.files and (known is None or known.files != activity.files)

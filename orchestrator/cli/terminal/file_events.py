@@ -15,7 +15,7 @@ from codeconvoy.schemas.events import (
 
 
 def describe(event: Event) -> str:
-    """One line on an event. Those that have changed the file begin with the number of the change."""
+    """Describe an event in one line, which begins with the change's number if the file has changed."""
     has_changed = isinstance(event.payload, FileChanged | ConflictResolved)
     by = f"{event.role or event.agent_id}/{event.task_id[:SHORT_ID]}"
     parts = [

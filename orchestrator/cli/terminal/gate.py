@@ -12,7 +12,7 @@ from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
 
 
 def gate_changes(job: JobState, before: GateState | None, after: GateState | None) -> Iterator[str]:
-    """Yield a line for each thing that has happened at the gate between two looks."""
+    """Yield a line for each thing that has happened at the gate between two views."""
     if after is None:
         return
     if before is not None and after.flaky > before.flaky:

@@ -8,12 +8,12 @@ from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.cost import cost_of
 
-SHORT = 12
-"""Characters of a hash that are shown."""
+HASH_CHARS = 12
+"""The number of characters that are shown of a hash."""
 
 
 def turn_lines(turns: Sequence[ModelCall], *, texts: bool) -> Iterator[str]:
-    """A line for each call, and what was said in it."""
+    """Yield a line for each call, and with `texts` its prompt and reply."""
     for turn in turns:
         yield _call_line(turn)
         if texts:
@@ -32,27 +32,27 @@ def _call_line(turn: ModelCall) -> str:
     if usage is not None:
         guessed = ", a guess" if call.usage_estimated else ""
         parts.append(f"{'nothing paid, ' if call.recorded else ''}{cost_of(usage)}{guessed}")
-    parts.append(f"sha256 {call.prompt[:SHORT]}" + ("" if turn.prompt else " (not kept any more)"))
+    parts.append(f"sha256 {call.prompt[:HASH_CHARS]}" + ("" if turn.prompt else " (not kept any more)"))
     return "  " + "  ".join(parts)
 
 
 def _text_lines(turn: ModelCall) -> Iterator[str]:
     if turn.prompt is not None:
-        yield from _said("system", turn.prompt.system)
+        yield from _message_lines("system", turn.prompt.system)
         for message in turn.prompt.messages:
-            yield from _said(message.role, message.content)
+            yield from _message_lines(message.role, message.content)
     if turn.call.usage is not None:
-        yield from _said("reply", "(not kept any more)" if turn.reply is None else turn.reply)
+        yield from _message_lines("reply", "(not kept any more)" if turn.reply is None else turn.reply)
     yield ""
 
 
-def _said(by: str, text: str) -> Iterator[str]:
+def _message_lines(by: str, text: str) -> Iterator[str]:
     yield f"    --- {by}"
     yield from (f"    {line}" for line in text.splitlines())
 
 
 def turn_json(turn: ModelCall, *, texts: bool) -> dict[str, Any]:
-    """A call as plain values, with what was said in it."""
+    """Return a call as plain values, and with `texts` its prompt and reply."""
     call = turn.call
     found: dict[str, Any] = {name: getattr(call, name) for name in call.__struct_fields__}
     found["kept"] = turn.prompt is not None

@@ -19,9 +19,8 @@ STATUS_STYLE = {
     JobStatus.SUCCEEDED: "green",
     JobStatus.PARTIAL: "yellow",
 }
-"""All others are red."""
+"""The colour of each status. Any other status is red."""
 ACTIVITIES_SHOWN = 12
-"""Coding agents at work."""
 TROUBLES_SHOWN = 3
 CONFLICTS_SHOWN = 5
 BLOCKED_SHOWN = 5
@@ -40,7 +39,7 @@ def status_line(view: JobView, now: int) -> str:
 
 
 def progress(view: JobView, now: int, events: tuple[str, ...]) -> Table:
-    """A job while it runs, for a terminal: units by stage, tasks by role, conflicts, last events."""
+    """Render a running job: units by stage, tasks by role, what it waits for, and the last events."""
     job = view.job
     grid = Table.grid(padding=(0, 2))
     ended = sum(unit.stage.ended for unit in job.units.values())

@@ -17,7 +17,7 @@ _TRIALS = {
 
 
 def review_progress(old: TaskState | None, new: TaskState) -> str:
-    """Describe the step of a review that a task has taken between two looks; empty if it took none."""
+    """Describe the step of a review that a task has taken between two views; empty if it took none."""
     is_new_round = old is None or old.task.round != new.task.round
     if old is not None and old.status is new.status and not is_new_round:
         return ""
@@ -41,7 +41,7 @@ def _outcome(state: TaskState) -> str:
 
 
 def new_decisions(before: JobState | None, after: JobState) -> Iterator[str]:
-    """Yield the lines of each split vote that has come up between two looks."""
+    """Yield the lines of each split vote that has come up between two views."""
     for decision in open_decisions(after):
         if before is None or decision.task_id not in before.tasks:
             yield from decision_lines(decision)

@@ -83,7 +83,7 @@ def _whereabouts(view: JobView, directory: str) -> Iterator[tuple[str, str]]:
 
 
 def _git_commands(repository: str, base: str, branch: str, directory: str) -> Iterator[str]:
-    """What shows the commits of a branch. That of a remote repository has to be fetched first."""
+    """Yield the commands that show a branch. The branch of a remote repository is fetched first."""
     git, tip, where = "git", shlex.quote(branch), locate(repository)
     if isinstance(where, Remote):
         yield f"git fetch {shlex.quote(where.url)} {tip}"

@@ -11,7 +11,7 @@ from codeconvoy.schemas.job_spec import TaskSpec
 
 
 def unique_length(ids: Sequence[str]) -> int:
-    """How many first characters tell these ids apart."""
+    """Return the length of the shortest prefix that distinguishes these ids, at least `SHORT_ID`."""
     apart = len(set(ids))
     lengths = range(SHORT_ID, max(map(len, ids), default=SHORT_ID))
     return next((n for n in lengths if len({one[:n] for one in ids}) == apart), lengths.stop)

@@ -10,19 +10,19 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.actions import resolve
-from codeconvoy.orchestrator.actions.resolve import choose, take
+from codeconvoy.orchestrator.actions.resolutions import choose, take
 from codeconvoy.orchestrator.cli.commands.conflicts import files_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views import conflicts
 from codeconvoy.orchestrator.views.conflict_sides import (
-    Opened,
+    LoadedConflict,
     checked_merge,
     deleted_by,
-    open_up,
+    load_conflict,
     purpose_of,
 )
-from codeconvoy.orchestrator.views.conflicts import OpenConflict, conflict_of, open_conflicts, pick
+from codeconvoy.orchestrator.views.conflicts import OpenConflict, conflict_of, find_conflict, open_conflicts
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy
@@ -54,13 +54,13 @@ def spec_of(repo: Path, *roles: str) -> JobSpec:
     )
 
 
-async def opened(fleet: Fleet, wanted: str) -> Opened:
+async def opened(fleet: Fleet, wanted: str) -> LoadedConflict:
     log = LogReader(fleet.bus.reader(), CODEC, fleet.topics)
-    chosen = pick(await open_conflicts(fleet), wanted)
-    return await open_up(log, fleet, chosen)
+    chosen = find_conflict(await open_conflicts(fleet), wanted)
+    return await load_conflict(log, fleet, chosen)
 
 
-def in_conflict(tmp_path: Path, then: Callable[[Fleet, Opened], Awaitable[None]]) -> dict[str, bytes]:
+def in_conflict(tmp_path: Path, then: Callable[[Fleet, LoadedConflict], Awaitable[None]]) -> dict[str, bytes]:
     """Two agents change the same line, the slow one after the other has landed. Gives the branch."""
     repo = repository(tmp_path / "repo", FILES)
     begun, landed = asyncio.Event(), asyncio.Event()
@@ -100,7 +100,7 @@ def in_conflict(tmp_path: Path, then: Callable[[Fleet, Opened], Awaitable[None]]
 def test_a_side_is_taken_where_both_clash_and_git_merges_the_rest(
     tmp_path: Path, ours: bool, line: bytes
 ) -> None:
-    async def then(fleet: Fleet, found: Opened) -> None:
+    async def then(fleet: Fleet, found: LoadedConflict) -> None:
         [clash] = found.merged.clashes
         assert clash.path == "a.py" and clash.sides is not None
         proposal = take(found, ours=ours)
@@ -111,7 +111,7 @@ def test_a_side_is_taken_where_both_clash_and_git_merges_the_rest(
 
 
 def test_a_content_is_checked_and_lands(tmp_path: Path) -> None:
-    async def then(fleet: Fleet, found: Opened) -> None:
+    async def then(fleet: Fleet, found: LoadedConflict) -> None:
         for wrong in (b"x = (\n", b"<<<<<<< ours\nx = 1\n=======\nx = 2\n>>>>>>> theirs\n"):
             with pytest.raises(BadInput, match=r"a\.py"):
                 choose(found, lambda _, wrong=wrong: wrong)  # type: ignore[misc]
@@ -156,7 +156,7 @@ def test_a_conflict_of_a_coding_agent_is_named_by_the_files_that_it_has_edited(
         conflicts, "conflict_of", lambda job, state: replace(conflict_of(job, state), path="")
     )
 
-    async def then(fleet: Fleet, found: Opened) -> None:
+    async def then(fleet: Fleet, found: LoadedConflict) -> None:
         assert files_of(found.conflict) == "a.py"
         proposal = take(found, ours=False)
         await resolve.propose(fleet, fleet.writer("client/me"), found.conflict, proposal)
@@ -169,13 +169,13 @@ def test_a_conflict_is_named_by_its_file_or_task() -> None:
         return OpenConflict("w", "j", task_id, 2, "", path)
 
     found = [waiting("abc", "a.py"), waiting("abd", "b.py"), waiting("xyz", "b.py")]
-    assert pick(found, "a.py").task_id == "abc" and pick(found, "x").task_id == "xyz"
-    for wanted, reason in (("b.py", "has 2 conflicts: abd, xyz"), ("c.py", "waits for nobody")):
+    assert find_conflict(found, "a.py").task_id == "abc" and find_conflict(found, "x").task_id == "xyz"
+    for wanted, reason in (("b.py", "has 2 conflicts: abd, xyz"), ("c.py", "there is no open conflict for")):
         with pytest.raises(BadInput, match=reason):
-            pick(found, wanted)
+            find_conflict(found, wanted)
 
 
-def opened_trees(base: Files, ours: Files, theirs: Files) -> Opened:
+def opened_trees(base: Files, ours: Files, theirs: Files) -> LoadedConflict:
     """The conflict of a proposal (theirs) with what the workspace holds by now."""
     old, now, new = (
         {path: file_entry(content) for path, content in side.items()} for side in (base, ours, theirs)
@@ -188,10 +188,10 @@ def opened_trees(base: Files, ours: Files, theirs: Files) -> Opened:
     snapshot = Snapshot(2, {path: SeenFile(path, now.get(path)) for path in sorted({*base, *ours, *theirs})})
     sides = MergeSides(old, now, new, snapshot, held)
     proposed = Proposed(snapshot=1, edits=edits, terms=Terms(strategies=(Strategy.HUMAN,)), result=Worked())
-    return Opened(OpenConflict("w", "j", "t", 2, ""), proposed, sides, checked_merge(sides))
+    return LoadedConflict(OpenConflict("w", "j", "t", 2, ""), proposed, sides, checked_merge(sides))
 
 
-def landed(found: Opened, proposed: Proposed) -> Files:
+def landed(found: LoadedConflict, proposed: Proposed) -> Files:
     """The workspace's files once a person's proposal has landed."""
     known = dict(found.sides.contents)
     known |= {edit.result.blob: edit.content for edit in proposed.edits if edit.result and edit.content}

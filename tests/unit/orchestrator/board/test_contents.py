@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.board.diffs import MAX_FILE_LINES, MAX_PAGE_LINES, 
 from codeconvoy.orchestrator.board.forms import Form
 from codeconvoy.orchestrator.board.pages.conflict import edited_content
 from codeconvoy.orchestrator.board.text import displayed, redacted_lines
-from codeconvoy.orchestrator.views.conflict_sides import Opened
+from codeconvoy.orchestrator.views.conflict_sides import LoadedConflict
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.projection.protocol import SeenFile
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
@@ -78,7 +78,9 @@ def test_invisible_characters_are_spelled_out():
 
 def edit(ours, form):
     clash = Clash("a.txt", "both", Sides(b"", ours, ours.replace(b"a", b"b")))
-    return edited_content(Opened(None, None, None, MergedTree({}, (), (clash,))), Form(form), REDACT, clash)
+    return edited_content(
+        LoadedConflict(None, None, None, MergedTree({}, (), (clash,))), Form(form), REDACT, clash
+    )
 
 
 @pytest.mark.parametrize("end", [b"\n", b"\r\n"])

@@ -1,13 +1,15 @@
 """The phases, results and cost of tasks, as their job's facts give them."""
 
+from msgspec.structs import replace
+
 from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.job_facts import RoundAnswered
-from codeconvoy.schemas.job_spec import AcceptSpec, TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Reviewed, Worked
-from codeconvoy.schemas.tasks import AddTestsWork, EditWork, ReviewWork
+from codeconvoy.schemas.tasks import AddTestsWork, EditWork, MergeWork, ReviewWork
 from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, spec
 
 
@@ -89,3 +91,18 @@ def test_a_held_change_is_paid_for_once():
         ("in review", ""),
         ("merging", ""),
     ]
+
+
+def test_a_proposal_that_lands_over_another_is_paid_for_once():
+    human = HumanSpec(deadline_seconds=60, default=Strategy.LAST_WRITER_WINS)
+    world = JobWorld(spec(pipeline=EDITS_ONLY, strategies=(Strategy.HUMAN,), human=human))
+    world.imports("a.py")
+    task, _ = world.one(EditWork)
+    sent_back = Answer(kind=AnswerKind.SENT_BACK, change=0, strategies=(Strategy.HUMAN,))
+    world.say(replace(answered(task, AnswerKind.SENT_BACK, 1.0), proposal=3, answer=sent_back))
+    world.pass_deadline()
+    world.answer_voids()
+    again, _ = world.one(MergeWork)
+    world.say(answered(again, AnswerKind.LANDED, 1.0, changed=("a.py",)))
+    history = histories(world)[task.task_id]
+    assert (history.marks[-1].kind, history.usd) == ("landed", 1.0)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.actions.retry import _Leftovers
+from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.cli.terminal.reviews import decision_lines
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
@@ -122,7 +122,7 @@ def test_a_rejection_holds_in_a_later_job(is_retry):
     vote(world, False, False)
     world.ends(JobStatus.FAILED)
     (author,) = (state for state in world.state.tasks.values() if state.task.role == "author")
-    retry = _Leftovers(world.state, world.state.spec, {}, (), ()).plan()
+    retry = Leftovers(world.state, world.state.spec, {}, (), ()).plan()
     later = started(retry if is_retry else follow_up(world.state, [author]))
     hold(later)
     vote(later, True, True)

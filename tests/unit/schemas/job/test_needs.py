@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from codeconvoy.orchestrator.actions.retry import _Leftovers
+from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.need_answers import MAX_ANSWERS_BYTES
 from codeconvoy.schemas.job.state import TaskStatus
@@ -177,7 +177,7 @@ def test_answers_reach_the_job_that_continues_a_task(is_retry):
     world.void(state(world, "asks").task, "crashed")
     job = world.state
     again = (
-        _Leftovers(job, job.spec, {}, (), ()).plan() if is_retry else follow_up(job, [state(world, "asks")])
+        Leftovers(job, job.spec, {}, (), ()).plan() if is_retry else follow_up(job, [state(world, "asks")])
     )
     later = started(*again.tasks, retry=again.retry)
     assert state(later, "asks").task.answers == ()

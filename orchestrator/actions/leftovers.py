@@ -1,0 +1,115 @@
+"""Decides what is left to do of a job that has ended, as the tasks of a new job."""
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.views.drafts import rescue_id
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.earlier_votes import with_veto
+from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
+from codeconvoy.schemas.job.need_answers import carry_answers
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.talk import without_answer
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskKind, TaskSpec
+
+
+@dataclass(frozen=True, slots=True)
+class Leftovers:
+    """Decides what is left to do of an ended job."""
+
+    job: JobState
+    spec: JobSpec
+    taken_back: Mapping[str, Collection[str]]
+    """The files from which each task's edits were taken out again."""
+    landed: Collection[str]
+    """The tasks of the workspace's changes, among them drafts that a person has rescued."""
+    without_drafts: Collection[str]
+    """Roles whose agents leave no drafts."""
+
+    def plan(self) -> JobSpec:
+        """Return the new job. If every task is done, that job only checks and publishes."""
+        job, spec = self.job, self.spec
+        units = sorted(job.units.values(), key=lambda unit: unit.number)
+        if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
+            return with_free_choice(job, replace(spec, retry=replace(spec.retry, job=job.job_id)))
+        unfinished = [unit for unit in units if not self._is_finished(unit)]
+        tasks: list[TaskSpec] = []
+        retried: list[RetriedTask] = []
+        for unit in unfinished or units:
+            for task, earlier in self._tasks_of(unit):
+                if earlier != RetriedTask(index=0):  # a submission has no room for thousands of empty entries
+                    retried.append(replace(earlier, index=len(tasks)))
+                tasks.append(task)
+        retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried), follow_up=spec.retry.follow_up)
+        states = (job.tasks[task_id] for unit in unfinished or units for task_id in _first_tasks(unit))
+        retry = replace(retry, answers=carry_answers(job, states))
+        left = {task.id for task in tasks}
+        tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
+        spec = with_tasks(spec, tasks, retry)
+        # Landed edits can be reviewed, checked and published only in the workspace that holds them.
+        has_landed_work = not unfinished or any(task.changed for task in retried)
+        return spec if has_landed_work else with_free_choice(job, spec)
+
+    def _is_finished(self, unit: Unit) -> bool:
+        if not unit.path:
+            return all(self._is_done(self.job.tasks[task_id]) for task_id in unit.authors)
+        # Such a job has ended because files changed faster than they could be reviewed and tested.
+        is_stale = self.job.status is JobStatus.PARTIAL and self.job.closing.attempts > self.spec.max_rounds
+        return unit.stage is Stage.DONE and not is_stale
+
+    def _is_done(self, state: TaskState) -> bool:
+        has_landed = state.status is TaskStatus.DONE or rescue_id(state.task) in self.landed
+        return (
+            has_landed
+            and not (state.status is TaskStatus.DONE and state.unread)
+            and not self.taken_back.get(state.task.task_id)
+        )
+
+    def _tasks_of(self, unit: Unit) -> Iterator[tuple[TaskSpec, RetriedTask]]:
+        is_finished = self._is_finished(unit)
+        for task_id in _first_tasks(unit):
+            state = self.job.tasks[task_id]
+            task = state.task
+            spec = TaskSpec(
+                role=task.role,
+                path=task.path,
+                goal="" if task.goal == self.spec.goal else task.goal,
+                reads=task.reads,
+                id=state.name,
+                needs=TaskView(self.job, state).needs,
+                priority=None if task.priority == self.spec.priority else task.priority,
+            )
+            earlier = RetriedTask(index=0, is_done=is_finished)
+            if kind_of(task.work).takes_messages:
+                spec = replace(spec, also=task.also, writes=task.writes)
+                yield spec, earlier if is_finished and task.path else self._progress_of(unit, state)
+            else:
+                yield replace(spec, kind=TaskKind.TEST), earlier
+
+    def _progress_of(self, unit: Unit, state: TaskState) -> RetriedTask:
+        task, is_done = state.task, self._is_done(state)
+        taken_back = self.taken_back.get(task.task_id, ())
+        changed = tuple(
+            path for path in (task.path, *task.also) if path in state.changed and path not in taken_back
+        )
+        has_work = bool(changed) or task.role not in self.without_drafts
+        feedback = unit.reason if taken_back else "".join(task.feedback[-1:] if has_work else ())
+        progress = RetriedTask(
+            index=0,
+            continues=(task.task_id, *task.continues) if has_work else (),
+            changed=changed,
+            is_done=is_done,
+            messages=without_answer(state).task.messages,
+            feedback="" if is_done else feedback[:MAX_REASON_CHARS],
+        )
+        return with_veto(self.job, state, progress)
+
+
+def _first_tasks(unit: Unit) -> Iterator[str]:
+    """Yield the ids of the tasks with which a unit has begun."""
+    return filter(None, unit.authors or (unit.tester,))

@@ -1,0 +1,67 @@
+"""Why a task waits, and how each front end words that."""
+
+import pytest
+
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Observations, WaitCause
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.workspace.state import GateState, QueueEntry
+from codeconvoy.workers.agents.coding.progress import Activity
+from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+
+
+@pytest.fixture
+def world():
+    tasks = (
+        TaskSpec(role="agent", goal="One", id="first"),
+        TaskSpec(role="agent", goal="Two", needs=("first",)),
+    )
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY))
+    world.imports()
+    return world
+
+
+def shown(world, goal="One", **observed):
+    """Return the cause, the board's status and detail, and the column of `convoy tasks`."""
+    views = JobView(world.state, Observations(**observed)).tasks
+    [view] = [one for one in views if one.state.task.goal == goal and one.state.unit]
+    return view.wait and view.wait.cause, view.status, view.detail, view.waiting
+
+
+def test_a_task_waits_for_its_needs(world):
+    assert shown(world, "Two") == (WaitCause.NEEDS, "waiting", "waits for first", "waits for first")
+
+
+def test_a_dispatched_task_waits_for_the_most_specific_cause_that_is_known(world):
+    task, _ = world.one(EditWork)
+    assert shown(world) == (None, "working", "", "")
+    known = {"coding_roles": ["agent"]}
+    assert shown(world, **known) == (WaitCause.WORKER, "waiting", NO_WORKER_YET, "")
+    known["absent_roles"] = ["agent"]
+    assert shown(world, **known) == (WaitCause.WORKER, "waiting", "no worker of role agent is running", "")
+    world.delay(task, "HTTP 503")
+    assert shown(world, **known) == (WaitCause.OUTAGE, "waiting", "HTTP 503", "")
+    known["activities"] = {task.task_id: Activity(step="Edit a.py", waiting="rate limit")}
+    assert shown(world, **known) == (WaitCause.MODEL, "waiting", "rate limit", "rate limit")
+    known["activities"] = {task.task_id: Activity(step="Edit a.py")}
+    assert shown(world, **known) == (None, "working", "Edit a.py", "")
+
+
+def test_a_queued_task_has_its_place_at_the_gate(world):
+    task_id = world.one(EditWork)[0].task_id
+    world.say(Queued(task_id=task_id, round=1, proposal=1))
+    assert shown(world) == (WaitCause.GATE, "at the gate", "", "")
+    gate = GateState(queue=(QueueEntry(job_id="", task_id=task_id, round=1, proposal=1, since=0),))
+    assert shown(world, gate=gate) == (
+        WaitCause.GATE,
+        "at the gate",
+        "1 of 1 at the gate",
+        "1 of 1 at the gate",
+    )
+
+
+def test_a_task_that_has_ended_waits_for_nothing(world):
+    world.void(world.one(EditWork)[0], "refused\nat length")
+    assert shown(world, absent_roles=["agent"]) == (None, "failed", "refused", "")

@@ -92,7 +92,7 @@ def test_a_change_lands_with_its_tests_after_both_have_been_mended(place: Place,
     why = place.fleet.convoy("why", "size:1", "--workspace", place.directory.name, "-o", "json").json()
     assert [(vote["voter"], vote["approved"]) for vote in why["votes"]] == [("first", True), ("grep", True)]
     assert why["earlier_votes"][0]["comments"] == "name the unit"
-    outputs = map(json.loads, place.fleet.convoy("output", "-o", "json").stdout.splitlines())
+    outputs = map(json.loads, place.fleet.convoy("output", "-o", "json").good().out.splitlines())
     trials = [one["output"] for one in outputs if one["about"] == "tests for A change"]
     assert any("not 42" in output for output in trials)
 

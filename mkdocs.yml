@@ -5,6 +5,7 @@ site_dir: build/site
 use_directory_urls: false
 exclude_docs: /command_help.py
 hooks: [docs/command_help.py]
+extra_css: [site.css]
 
 theme:
   name: material

@@ -7,6 +7,7 @@ The programs, the fleet and the output are real. Only the model is not: a local 
 
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -174,7 +175,8 @@ def main() -> None:
             console.print(f"[bold green]$[/] [bold]{command}[/]", highlight=False)
             console.print(done.stdout.replace(socket.gethostname(), "pc"), markup=False)
     PICTURE.parent.mkdir(exist_ok=True)
-    PICTURE.write_text(console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run"))
+    svg = console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run")
+    PICTURE.write_text(re.sub(r" *@font-face \{[^}]*\}\n", "", svg))  # Rich's fonts are on another host
 
 
 if __name__ == "__main__":

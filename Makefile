@@ -9,7 +9,7 @@ unexport PYTHONDONTWRITEBYTECODE
 TOOLS := $(CURDIR)/build/tools
 export PATH := $(PATH):$(TOOLS)
 INSTALL := PYTHON="$(PYTHON)" TOOLS="$(TOOLS)" deploy/install-programs.sh
-KAFKA_LOCK := orchestrator/local/kafka.lock
+KAFKA_LOCK := orchestrator/hosting/local/kafka.lock
 PACKAGES := schemas workers orchestrator
 COMPILE := $(BIN)/pip-compile --quiet --generate-hashes --no-emit-index-url --no-emit-find-links \
 	--strip-extras --allow-unsafe $(if $(UPGRADE),--upgrade)
@@ -29,7 +29,7 @@ setup: $(VENV)/.dev ## make .venv with everything, for work on the project
 
 demo: $(VENV)/.runtime ## modernise a real package with a fleet of agents (BROKER=auto|embedded|kafka)
 	@$(INSTALL) bwrap || echo "The demo goes on without running its tests."
-	$(BIN)/python -m codeconvoy.orchestrator.demo --broker $(BROKER)
+	$(BIN)/python -m codeconvoy.orchestrator.ui.demo --broker $(BROKER)
 
 quick: check ## run the checks, and the tests that need only Python and git
 	$(BIN)/python -m tests.run quick

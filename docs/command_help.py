@@ -5,7 +5,7 @@ import re
 import typer
 from typer.cli import get_docs_for_click
 
-from codeconvoy.orchestrator.cli import make_app
+from codeconvoy.orchestrator.ui.cli import make_app
 
 MARKER = "<!-- the help of each command -->"
 _SUBCOMMANDS = re.compile(r"^\*\*Commands\*\*:\n\n(?:\* .*\n)+", re.MULTILINE)

@@ -9,7 +9,7 @@ def main() -> None:
     """Run a command. `merge` runs by itself: git starts it for each file, and the others load slowly."""
     _ignore_unreadable_git_configuration()
     if sys.argv[1:2] != ["merge"]:
-        from codeconvoy.orchestrator.cli import main as run_any
+        from codeconvoy.orchestrator.ui.cli import main as run_any
 
         return run_any()
     from codeconvoy.schemas.errors import ConvoyError
@@ -19,7 +19,7 @@ def main() -> None:
 
         sys.exit(run(sys.argv[2:]))
     except ConvoyError as error:
-        from codeconvoy.orchestrator.cli import report
+        from codeconvoy.orchestrator.ui.cli import report
 
         sys.exit(report(error))
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.workers.resolution.standalone import MergeResult, merge_files, whole_sides
+from codeconvoy.workers.merge.standalone import MergeResult, merge_files, whole_sides
 
 DESCRIPTION = """Merge one file, and refuse a result that is broken.
 

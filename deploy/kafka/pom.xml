@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- The jars of a single-node Apache Kafka (KRaft), for machines without Docker. Never built:
-     `make lock` resolves it into orchestrator/local/kafka.lock.
+     `make lock` resolves it into orchestrator/hosting/local/kafka.lock.
      kafka-tools has the StorageTool that formats a data directory; 4.4.0 was released without it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>

@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.fleet.client import SOURCE, write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job_facts import CancelRequested, FactPayload, JobFact
-from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 
 async def cancel(fleet: Fleet, job_id: str, requested_by: str, reason: str) -> None:

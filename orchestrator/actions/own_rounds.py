@@ -15,7 +15,7 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.job_spec import TASK_SECONDS
 from codeconvoy.schemas.proposals import NOT_QUEUED, Terms
 from codeconvoy.schemas.tasks import Task, Work
-from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 logger = logging.getLogger(__name__)

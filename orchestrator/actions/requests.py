@@ -13,7 +13,7 @@ from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.workers.bus.protocol import Outgoing, Reader, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, TopicPartition
 
 ANSWER_SECONDS = 30.0
 """The time limit for the answer to a submission."""

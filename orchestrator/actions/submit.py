@@ -24,10 +24,10 @@ from codeconvoy.schemas.job.plan import field_of, globs_of, named_paths, planned
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec, complete
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.git.publish import check_free
 from codeconvoy.workers.git.selection import Selection, Skipped, select
 from codeconvoy.workers.git.source import open_source
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.proposal_writer import wait_for
 
 START_SECONDS = 120.0

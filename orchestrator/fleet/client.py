@@ -5,7 +5,7 @@ import os
 from collections.abc import Sequence
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 SOURCE = "client"
 

@@ -15,23 +15,23 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Bus, Reader
-from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
-from codeconvoy.workers.projection.change_feed import ChangeFeed, ChangeWaiters
-from codeconvoy.workers.projection.contents import Contents, RedisBlobs
-from codeconvoy.workers.projection.job_projector import JOBS
-from codeconvoy.workers.projection.jobs import StoredJobs
-from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
-from codeconvoy.workers.projection.protocol import Workspaces
-from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.stored_fields import LogEnds, StoredFields
-from codeconvoy.workers.projection.task_records import TaskRecords
-from codeconvoy.workers.projection.workspaces import StoredWorkspaces
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
-from codeconvoy.workers.store.partition_state import RedisStore
+from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
+from codeconvoy.workers.runtime.projection.contents import Contents, RedisBlobs
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
+from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredFields
+from codeconvoy.workers.runtime.projection.task_records import TaskRecords
+from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
+from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 if TYPE_CHECKING:

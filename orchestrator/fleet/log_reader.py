@@ -16,9 +16,9 @@ from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import Topics, partition_of
-from codeconvoy.workers.bus.dead_letter import skipped_points
-from codeconvoy.workers.bus.protocol import Reader, Record, TopicPartition
-from codeconvoy.workers.bus.records import decoded
+from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
+from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.records import decoded
 
 BATCH = 1_000
 READ_SECONDS = 1.0

@@ -8,7 +8,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, BusError, Flaw, Undecodable
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Bus, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Bus, TopicPartition
 
 _FILE = "migrated.json"
 _OLD_FINGERPRINTS = ("0b9e2852f106d8c7", "803a3b0274b6a897")

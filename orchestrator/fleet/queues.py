@@ -6,7 +6,7 @@ Most roles are never used, and each queue costs a broker's partitions and start-
 from collections.abc import Iterable, Sequence
 
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Bus, Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
 
 
 class Queues:

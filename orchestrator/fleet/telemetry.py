@@ -19,7 +19,7 @@ from opentelemetry.trace import get_current_span
 
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace.export import SpanExporter

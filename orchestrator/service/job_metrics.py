@@ -29,7 +29,7 @@ from codeconvoy.schemas.job.state import (
 )
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Checked, Reviewed, Tested
-from codeconvoy.workers.engine.fold_consumer import Changes, Observer
+from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
 
 JOB_BUCKETS = (10, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400, 28_800, 86_400)
 """The bounds of the histogram of durations, in seconds."""

@@ -25,10 +25,10 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.submissions import answer_to
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.limits import key_bytes
-from codeconvoy.workers.bus.protocol import Outgoing, Record
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
-from codeconvoy.workers.store.reads import ReadFields
+from codeconvoy.workers.runtime.bus.limits import key_bytes
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
+from codeconvoy.workers.runtime.store.reads import ReadFields
 
 logger = logging.getLogger(__name__)
 

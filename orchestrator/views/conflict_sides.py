@@ -11,8 +11,8 @@ from codeconvoy.orchestrator.fleet.log_reader import LogReader
 from codeconvoy.orchestrator.views.conflicts import OpenConflict
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.proposals import NOT_QUEUED, ProposalRecord, Proposed
-from codeconvoy.workers.resolution.three_way import Clash, MergedTree, merge_trees
-from codeconvoy.workers.resolution.validate import objections
+from codeconvoy.workers.merge.three_way import Clash, MergedTree, merge_trees
+from codeconvoy.workers.merge.validate import objections
 from codeconvoy.workers.source_code.charset import as_utf_8
 from codeconvoy.workers.tasks.merges.sides import MergeSides, read_sides
 

@@ -9,9 +9,9 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.workers.projection.projector import WORKSPACES
-from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.workspace_fields import round_field, round_in
+from codeconvoy.workers.runtime.projection.projector import WORKSPACES
+from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.projection.workspace_fields import round_field, round_in
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,10 +12,10 @@ from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import SeenFile
-from codeconvoy.workers.projection.task_records import latest_draft
-from codeconvoy.workers.resolution.markers import has_conflict, original_of
-from codeconvoy.workers.resolution.object_store import object_store
+from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.merge.object_store import object_store
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.task_records import latest_draft
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
 
 

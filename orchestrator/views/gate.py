@@ -6,7 +6,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
-from codeconvoy.workers.projection.protocol import Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 
 NAMES_SHOWN = 3
 

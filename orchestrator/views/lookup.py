@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
-from codeconvoy.workers.projection.protocol import Jobs
-from codeconvoy.workers.projection.task_records import task_ids
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 SHOWN = 5
 """The number of ambiguous task ids that an error lists."""

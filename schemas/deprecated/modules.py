@@ -12,7 +12,12 @@ _PACKAGE = "codeconvoy."
 _ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 _SUBMIT = ("orchestrator.actions.submit", "orchestrator.actions.cancel", "orchestrator.fleet.client")
 MOVED: Mapping[str, tuple[str, ...]] = {
+    "orchestrator.audit": ("orchestrator.admin.audit",),
+    "orchestrator.board": ("orchestrator.ui.board",),
+    "orchestrator.cli": ("orchestrator.ui.cli",),
     "orchestrator.connection": ("orchestrator.fleet.connection",),
+    "orchestrator.demo": ("orchestrator.ui.demo",),
+    "orchestrator.history": ("orchestrator.views.history",),
     "orchestrator.jobs": (
         "orchestrator.actions",
         "orchestrator.job_file",
@@ -21,6 +26,12 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     ),
     "orchestrator.jobs.job_file": ("orchestrator.job_file.loading",),
     "orchestrator.jobs.submit": _SUBMIT,
+    "orchestrator.local": ("orchestrator.hosting.local",),
+    "orchestrator.migration": ("orchestrator.admin.migration",),
+    "orchestrator.operations": ("orchestrator.admin.operations",),
+    "orchestrator.processes": ("orchestrator.hosting.processes",),
+    "orchestrator.project": ("orchestrator.actions.project",),
+    "orchestrator.pull_requests": ("orchestrator.actions.pull_requests",),
     "orchestrator.settings": ("orchestrator.fleet.settings",),
     "orchestrator.submit": _SUBMIT,
     "schemas.codec": ("schemas.encoding.codec",),
@@ -44,6 +55,10 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "schemas.record_rules": ("schemas.encoding.record_rules",),
     "schemas.registry": ("schemas.encoding.registry",),
     "schemas.test_paths": ("schemas.job.test_paths",),
+    "workers.bus": ("workers.runtime.bus",),
+    "workers.checkouts": ("workers.isolation.checkouts",),
+    "workers.engine": ("workers.runtime.engine",),
+    "workers.forge": ("workers.git.forge",),
     "workers.git.globs": ("schemas.globs",),
     "workers.llm.adapting": ("workers.llm.safeguards.adapting",),
     "workers.llm.anthropic_provider": ("workers.llm.providers.anthropic_provider",),
@@ -71,9 +86,14 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.llm.shared_state": ("workers.llm.safeguards.shared_state",),
     "workers.llm.traced": ("workers.llm.safeguards.traced",),
     "workers.llm.worst_case": ("workers.llm.safeguards.worst_case",),
+    "workers.projection": ("workers.runtime.projection",),
+    "workers.repo_map": ("workers.agents.model.repo_map",),
+    "workers.resolution": ("workers.merge",),
     "workers.roles.agents": ("workers.roles.factory",),
     "workers.roles.role": ("schemas.roles", "workers.agents.contract", "workers.agents.old_contract"),
     "workers.roles.validators": ("workers.agents.validators",),
+    "workers.sandbox": ("workers.isolation.sandbox",),
+    "workers.store": ("workers.runtime.store",),
     "workers.tasks.agent_context": ("workers.tasks.agents.contexts",),
     "workers.tasks.agent_proposals": ("workers.tasks.agents.proposals",),
     "workers.tasks.agent_tasks": ("workers.tasks.agents.executor",),
@@ -97,6 +117,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "workers.tasks.runner_tasks": ("workers.tasks.checks.executor",),
     "workers.tasks.snapshot_commands": ("workers.tasks.checks.snapshot_commands",),
     "workers.tasks.weakening": ("workers.tasks.checks.weakening",),
+    "workers.toolchains": ("workers.isolation.toolchains",),
 }
 """The modules that now hold the names of each old one.
 

@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 
 from rich.console import Console
 
-from codeconvoy.orchestrator.processes.stop_signals import terminating
+from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
     board,

@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.proposals import ProposalRecord, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.kafka.client import persist
+from codeconvoy.workers.runtime.bus.kafka.client import persist
 from tests.bench import load
 from tests.bench.figures import Figure
 from tests.bench.fleet_parts import commands

@@ -10,19 +10,19 @@ from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.processes.components import ComponentMaker, run_all
-from codeconvoy.orchestrator.processes.host import collect_rarely
+from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker, run_all
+from codeconvoy.orchestrator.hosting.processes.host import collect_rarely
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
-from codeconvoy.workers.engine.context import EngineContext
-from codeconvoy.workers.engine.crash_counts import RedisAttempts
-from codeconvoy.workers.engine.handler import Handler, PoolLimits
-from codeconvoy.workers.engine.health import Health
-from codeconvoy.workers.engine.metrics import EngineMetrics, Families
-from codeconvoy.workers.engine.pool_engine import PoolEngine
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.crash_counts import RedisAttempts
+from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
+from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from tests.bench.ground import Ground, run_until_terminated
 from tests.bench.load import PARTITIONS
 from tests.bench.stub_agents import installed

@@ -29,7 +29,7 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.projection.protocol import Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from tests.bench import load
 from tests.bench.changes import path_of, record_of
 from tests.bench.figures import Figure, Wrong

@@ -18,7 +18,7 @@ import msgspec
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from tests.bench import baselines, load
 from tests.bench.figures import Figure, Wrong
 from tests.bench.fleet_parts import fleet_on, run_pool

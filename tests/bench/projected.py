@@ -12,8 +12,8 @@ from redis import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import state_name
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.projection.stored_fields import StoredFields
-from codeconvoy.workers.store.partition_state import OFFSET, state_key
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
+from codeconvoy.workers.runtime.store.partition_state import OFFSET, state_key
 from tests.bench.changes import content_at, path_of, workspace_of
 from tests.bench.figures import Wrong
 from tests.bench.fleet_parts import fleet_on

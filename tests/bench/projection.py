@@ -13,8 +13,8 @@ from redis import Redis
 from codeconvoy.orchestrator.fleet.fleet import state_name
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.projection.job_projector import JOBS
-from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from tests.bench import baselines, load
 from tests.bench.changes import Log
 from tests.bench.figures import Figure

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from codeconvoy.orchestrator.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from tests.bench.figures import Wrong
 from tests.bench.ground import wait_for
 from tests.support.services import jar_cache

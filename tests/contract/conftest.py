@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from tests.contract.worlds import World
 from tests.support.fakes.bus import MemoryBus
 

@@ -11,13 +11,13 @@ import pytest
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import Flaw, PartitionLost, TornState, Undecodable
-from codeconvoy.workers.bus.protocol import Bus, Consumer, Outgoing, Reader, Record, TopicPartition
-from codeconvoy.workers.bus.tracing import OFF, Headers, Tracing
-from codeconvoy.workers.engine.fold_consumer import Changes, FoldLimits, Observer, Wanted, not_loaded
-from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.engine.health import Health
-from codeconvoy.workers.store.partition_state import MemoryStore, RedisStore, StateStore
-from codeconvoy.workers.store.reads import ReadFields
+from codeconvoy.workers.runtime.bus.protocol import Bus, Consumer, Outgoing, Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.tracing import OFF, Headers, Tracing
+from codeconvoy.workers.runtime.engine.fold_consumer import Changes, FoldLimits, Observer, Wanted, not_loaded
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, StateStore
+from codeconvoy.workers.runtime.store.reads import ReadFields
 from tests.contract.pool_engines import NO_HEADERS, until
 from tests.contract.worlds import PARTITIONS, World, context_on, read_all
 

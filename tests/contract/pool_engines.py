@@ -12,13 +12,13 @@ from codeconvoy.schemas.dead_letters import DeadLetter
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import Flaw, Refused, Unavailable, Undecodable
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES
-from codeconvoy.workers.bus.dead_letter import HEADER
-from codeconvoy.workers.bus.protocol import Bus, Outgoing, Producer, Reader, Record, TopicPartition
-from codeconvoy.workers.bus.tracing import OFF, Headers, Tracing
-from codeconvoy.workers.engine.handler import PoolLimits
-from codeconvoy.workers.engine.health import Health
-from codeconvoy.workers.engine.leases import Leases
-from codeconvoy.workers.engine.pool_engine import PoolEngine
+from codeconvoy.workers.runtime.bus.dead_letter import HEADER
+from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Producer, Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.tracing import OFF, Headers, Tracing
+from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.engine.leases import Leases
+from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from tests.contract.worlds import PARTITIONS, SECONDS, World, context_on, read_all
 from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
 

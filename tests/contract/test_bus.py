@@ -13,9 +13,9 @@ from confluent_kafka import Producer as KafkaClient
 
 from codeconvoy.schemas.errors import BusError, Fenced, Refused, TooLarge, Unavailable
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, MAX_LETTER_BYTES, partition_of
-from codeconvoy.workers.bus.kafka import reader as reader_module
-from codeconvoy.workers.bus.limits import MAX_METADATA
-from codeconvoy.workers.bus.protocol import Committed, Consumer, Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.kafka import reader as reader_module
+from codeconvoy.workers.runtime.bus.limits import MAX_METADATA
+from codeconvoy.workers.runtime.bus.protocol import Committed, Consumer, Outgoing, Record, TopicPartition
 from tests.contract.pool_engines import until_true
 from tests.contract.worlds import PARTITIONS, SECONDS, World, bus_with_topic, read_all, run
 from tests.support.group_members import Listener, Member, exactly, joined, outs, values

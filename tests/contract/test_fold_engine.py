@@ -8,10 +8,10 @@ import pytest
 
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import PartitionLost
-from codeconvoy.workers.bus.dead_letter import skip_mark
-from codeconvoy.workers.bus.protocol import Consumer, Outgoing
-from codeconvoy.workers.engine.fold_partition import LAST
-from codeconvoy.workers.store.partition_state import LIVE, OFFSET, StateStore, Write
+from codeconvoy.workers.runtime.bus.dead_letter import skip_mark
+from codeconvoy.workers.runtime.bus.protocol import Consumer, Outgoing
+from codeconvoy.workers.runtime.engine.fold_partition import LAST
+from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET, StateStore, Write
 from tests.contract.fold_engines import LIMITS, Counting, Observing, place_in
 from tests.contract.pool_engines import until, until_true
 from tests.contract.worlds import PARTITIONS, World, run

@@ -12,9 +12,9 @@ from dataclasses import replace
 import pytest
 
 from codeconvoy.schemas.errors import BusError, Unavailable
-from codeconvoy.workers.bus.protocol import TopicPartition
-from codeconvoy.workers.engine.crash_counts import UNSUSPECTED
-from codeconvoy.workers.engine.leases import Lease
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED
+from codeconvoy.workers.runtime.engine.leases import Lease
 from tests.contract.pool_engines import LIMITS, Place, Work, place_in, until, until_true
 from tests.contract.worlds import PARTITIONS, World, run
 from tests.support.fakes.engine_stores import MemoryLeases

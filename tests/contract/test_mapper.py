@@ -12,11 +12,11 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.results import Imported
 from codeconvoy.schemas.tasks import EditWork, Task
-from codeconvoy.workers.projection.protocol import Jobs, SeenFile
-from codeconvoy.workers.repo_map import mapper as module
-from codeconvoy.workers.repo_map.mapper import Mapper, MapStore, RedisMaps, outline_cache
-from codeconvoy.workers.repo_map.outline import Outline
-from codeconvoy.workers.repo_map.repo_map import RepoMap, show
+from codeconvoy.workers.agents.model.repo_map import mapper as module
+from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, MapStore, RedisMaps, outline_cache
+from codeconvoy.workers.agents.model.repo_map.outline import Outline
+from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, show
+from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile
 from tests.contract.worlds import run
 from tests.support.fakes.workspaces import MemoryWorkspaces
 from tests.support.task_world import TaskWorld, a_task

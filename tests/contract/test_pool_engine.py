@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from codeconvoy.schemas.errors import Refused, Unavailable
-from codeconvoy.workers.bus.dead_letter import skip_mark
-from codeconvoy.workers.bus.protocol import Record, TopicPartition
-from codeconvoy.workers.engine.crash_counts import At, Attempt
+from codeconvoy.workers.runtime.bus.dead_letter import skip_mark
+from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
+from codeconvoy.workers.runtime.engine.crash_counts import At, Attempt
 from tests.contract.pool_engines import LIMITS, place_in, until, until_true
 from tests.contract.worlds import World, run
 from tests.support.fakes.engine_stores import MemoryAttempts

@@ -27,18 +27,18 @@ from codeconvoy.schemas.proposals import (
     WorkspaceOpened,
 )
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Bus, Outgoing
-from codeconvoy.workers.bus.records import key_of
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits
-from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.projection import draft_parts
-from codeconvoy.workers.projection.contents import BlobCache, Contents, RedisBlobs
-from codeconvoy.workers.projection.projector import ResultIndex, WorkspaceProjector
-from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.stored_fields import LogEnds, StoredFields
-from codeconvoy.workers.projection.task_records import TaskRecords
-from codeconvoy.workers.projection.workspaces import StoredWorkspaces
-from codeconvoy.workers.store.partition_state import MemoryStore, RedisStore, StateStore
+from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
+from codeconvoy.workers.runtime.bus.records import key_of
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.projection import draft_parts
+from codeconvoy.workers.runtime.projection.contents import BlobCache, Contents, RedisBlobs
+from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
+from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredFields
+from codeconvoy.workers.runtime.projection.task_records import TaskRecords
+from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
+from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, StateStore
 from tests.contract.pool_engines import until
 from tests.contract.worlds import PARTITIONS, World, context_on, run
 from tests.support.fakes.blobs import MemoryBlobs

@@ -6,7 +6,7 @@ import pytest
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.workers.projection.change_feed import ChangeFeed, ChangeWaiters
+from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
 from tests.contract.worlds import run
 from tests.support.waits import WAIT_SECONDS
 

@@ -20,9 +20,6 @@ from codeconvoy.schemas.job_facts import JobFact, JobSubmitted
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Bus, Outgoing
-from codeconvoy.workers.engine.fold_consumer import FoldLimits
-from codeconvoy.workers.engine.fold_engine import FoldEngine
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, Origin, Reply, Stop
 from codeconvoy.workers.llm.safeguards.budget import BudgetedProvider, Budgets, MeteredProvider
@@ -31,10 +28,13 @@ from codeconvoy.workers.llm.safeguards.budget_state import BudgetState
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import RunCells
 from codeconvoy.workers.llm.safeguards.worst_case import worst_of
-from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.projection.jobs import StoredJobs
-from codeconvoy.workers.projection.stored_fields import StoredFields
-from codeconvoy.workers.store.partition_state import RedisStore
+from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
+from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
+from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from tests.contract.worlds import World, context_on, run
 from tests.support.job_world import spec
 from tests.support.scripted_provider import USAGE, request

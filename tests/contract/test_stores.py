@@ -13,12 +13,19 @@ from redis.asyncio.client import Pipeline
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
-from codeconvoy.workers.bus.limits import key_text
-from codeconvoy.workers.engine.crash_counts import Attempt, Attempts, RedisAttempts
-from codeconvoy.workers.engine.leases import RELEASED, Lease, Leases, RedisLeases
-from codeconvoy.workers.store import reads
-from codeconvoy.workers.store.partition_state import LIVE, Loaded, MemoryStore, RedisStore, StateStore, Write
-from codeconvoy.workers.store.reads import BatchedReads
+from codeconvoy.workers.runtime.bus.limits import key_text
+from codeconvoy.workers.runtime.engine.crash_counts import Attempt, Attempts, RedisAttempts
+from codeconvoy.workers.runtime.engine.leases import RELEASED, Lease, Leases, RedisLeases
+from codeconvoy.workers.runtime.store import reads
+from codeconvoy.workers.runtime.store.partition_state import (
+    LIVE,
+    Loaded,
+    MemoryStore,
+    RedisStore,
+    StateStore,
+    Write,
+)
+from codeconvoy.workers.runtime.store.reads import BatchedReads
 from tests.contract.worlds import run
 from tests.support.fakes.engine_stores import MemoryAttempts, MemoryLeases
 from tests.support.ports import CLOSED

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from codeconvoy.workers.bus.protocol import Outgoing, Reader, Record, TopicPartition
-from codeconvoy.workers.bus.tracing import OFF, TRACEPARENT, TRACESTATE, Tracing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.tracing import OFF, TRACEPARENT, TRACESTATE, Tracing
 from tests.contract import fold_engines as folds
 from tests.contract import pool_engines as pools
 from tests.contract.worlds import PARTITIONS, World, read_all, run

@@ -10,10 +10,10 @@ from typing import Any
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.workers.bus.protocol import Bus, Reader, Record, TopicPartition
-from codeconvoy.workers.engine.context import EngineContext
-from codeconvoy.workers.engine.health import Health
-from codeconvoy.workers.engine.metrics import EngineMetrics, Families
+from codeconvoy.workers.runtime.bus.protocol import Bus, Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 from tests.support.waits import WAIT_SECONDS
 
 SECONDS = WAIT_SECONDS

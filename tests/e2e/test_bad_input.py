@@ -14,15 +14,15 @@ import pytest
 from confluent_kafka import Producer
 
 from codeconvoy.orchestrator.actions.submit import submit
+from codeconvoy.orchestrator.admin.operations import dead_letters
 from codeconvoy.orchestrator.fleet import fleet as parts
-from codeconvoy.orchestrator.operations import dead_letters
 from codeconvoy.schemas.dead_letters import DeadLetter
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Flaw
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, MAX_LETTER_BYTES, MAX_RECORD_BYTES, Topics
-from codeconvoy.workers.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.support.fleets import PARTITIONS, Fleet, unique_prefix, until
 from tests.support.git_repos import commit, repository
 from tests.support.models_endpoint import KEY, endpoint

@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
-from codeconvoy.orchestrator.local.jars import KAFKA_LOCK, kafka_jars, read_lock
+from codeconvoy.orchestrator.hosting.local.jars import KAFKA_LOCK, kafka_jars, read_lock
 from tests.support.command_line import Command
 from tests.support.fleets import until
 from tests.support.git_repos import git

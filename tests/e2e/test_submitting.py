@@ -16,7 +16,7 @@ from confluent_kafka import KafkaError, Message, Producer
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
-from codeconvoy.workers.bus.protocol import Record, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
 from tests.support.fleets import PARTITIONS, Fleet, until
 from tests.support.git_repos import git, repository
 from tests.support.services import java_classpath

@@ -10,7 +10,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet import fleet as parts
-from codeconvoy.workers.projection.protocol import Snapshot, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Snapshot, Workspaces
 from tests.support.fleets import CORE, JOB_SECONDS, Fleet
 from tests.support.git_repos import repository, tree_of
 

@@ -4,8 +4,8 @@ import asyncio
 from pathlib import Path
 
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
-from codeconvoy.workers.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.support.fault_world import own_services
 
 TOPICS = Topics("restarted", 1)

@@ -11,10 +11,10 @@ import pytest
 from playwright.sync_api import expect
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
-from codeconvoy.orchestrator.local.jars import kafka_jars
-from codeconvoy.orchestrator.local.leases import LOCK
-from codeconvoy.orchestrator.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.leases import LOCK
+from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.hosting.local.services import LocalKafka, LocalRedis
 from tests.support.browser import WAIT_MS, at_terminal, chromium, inspect, opened, printed_link
 from tests.support.command_line import Command
 from tests.support.fleets import Fleet, until

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 
 
 def test_missing_topics_and_groups_count_as_deleted(kafka: str, prefix: str) -> None:

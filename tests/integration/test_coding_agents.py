@@ -21,7 +21,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.agents.coding.messages import NUDGE
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
-from codeconvoy.workers.projection.protocol import Snapshot
+from codeconvoy.workers.runtime.projection.protocol import Snapshot
 from tests.support.agent_jobs import CALC, FILES, KEY, Place
 from tests.support.agent_model import Held, editor, prompts_in, results
 from tests.support.coding_agents import installed_agents

@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import ConsumerGroupState
 from confluent_kafka.admin import AdminClient
 
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from tests.support.fleets import until
 from tests.support.group_members import Listener
 
@@ -17,9 +17,9 @@ MEMBER = """
 import asyncio, sys
 
 from codeconvoy.schemas.errors import BusError
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
-from codeconvoy.workers.bus.kafka.client import consumer_settings
-from codeconvoy.workers.bus.kafka.consumer import KafkaConsumer
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.kafka.client import consumer_settings
+from codeconvoy.workers.runtime.bus.kafka.consumer import KafkaConsumer
 
 
 class Listener:

@@ -6,12 +6,12 @@ import subprocess
 import pytest
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from codeconvoy.orchestrator.local.jars import kafka_jars
-from codeconvoy.orchestrator.local.services import LocalKafka
-from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.services import LocalKafka
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from tests.support.fleets import Fleet, until
 from tests.support.services import jar_cache, java_classpath
 from tests.support.waits import WAIT_SECONDS

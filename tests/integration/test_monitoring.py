@@ -17,11 +17,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from codeconvoy.orchestrator.fleet.client import write
-from codeconvoy.orchestrator.local.daemons import free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import StoredResult
-from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.soak.proxy import forward
 from tests.support import tickets
 from tests.support.dashboards import PANELS

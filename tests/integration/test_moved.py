@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.orchestrator.fleet import fleet as parts
-from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.protocol import Change
 from tests.support.fleets import CORE, Fleet, unique_prefix
 from tests.support.git_repos import repository, tree_of
 from tests.support.llm_server import HANG, Asked, Fault, ModelServer

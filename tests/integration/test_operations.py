@@ -13,30 +13,30 @@ from prometheus_client import CollectorRegistry
 
 from codeconvoy.orchestrator.actions.cancel import write_fact
 from codeconvoy.orchestrator.actions.submit import submit
-from codeconvoy.orchestrator.fleet.client import write
-from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.operations.dead_letters import letters, retry, skip
-from codeconvoy.orchestrator.operations.forget import (
+from codeconvoy.orchestrator.admin.operations.dead_letters import letters, retry, skip
+from codeconvoy.orchestrator.admin.operations.forget import (
     check_alone,
     check_still,
     erase_redis,
     erase_states,
     look,
 )
-from codeconvoy.orchestrator.operations.rebuild import Rebuilt, length, rebuild
-from codeconvoy.orchestrator.processes.components import ComponentMaker
+from codeconvoy.orchestrator.admin.operations.rebuild import Rebuilt, length, rebuild
+from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobSubmitted
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.proposals import ProposalRecord, WorkspaceOpened
 from codeconvoy.schemas.topics import Topics, partition_of
-from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.projection.projector import WORKSPACES
-from codeconvoy.workers.projection.workspace_fields import file_field, head_field, head_in
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.projection.projector import WORKSPACES
+from codeconvoy.workers.runtime.projection.workspace_fields import file_field, head_field, head_in
 from tests.support.fakes.bus import MemoryBus
 from tests.support.waits import WAIT_SECONDS
 from tests.support.workspaces import edit, proposed, record

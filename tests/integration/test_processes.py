@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from codeconvoy.orchestrator.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.local.services import LocalRedis
+from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.hosting.local.services import LocalRedis
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import Proposed
 from tests.support.fleets import CORE, FOLDS, Fleet, unique_prefix, until

@@ -9,8 +9,8 @@ import pytest
 
 from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.schemas import ids
-from codeconvoy.workers.bus.protocol import Outgoing
-from codeconvoy.workers.forge.connect import open_forge, require_host
+from codeconvoy.workers.git.forge.connect import open_forge, require_host
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.command_line import Command
 from tests.support.fleets import CORE, Done, Fleet, unique_prefix, until
 from tests.support.git_repos import commit, git, repository

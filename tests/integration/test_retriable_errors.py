@@ -5,7 +5,7 @@ import subprocess
 import pytest
 from confluent_kafka import KafkaError
 
-from codeconvoy.workers.bus.kafka.retriable import is_retriable
+from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
 from tests.support.services import java_classpath
 
 pytestmark = pytest.mark.jdk

@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from codeconvoy.orchestrator.fleet import fleet as parts
-from codeconvoy.orchestrator.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
 from codeconvoy.schemas.job_facts import RoundAnswered
 from codeconvoy.workers.redact import MARK
 from tests.support.fleets import CORE, SESSION_MS, Fleet, unique_prefix, until

@@ -14,9 +14,9 @@ import msgspec
 import pytest
 from confluent_kafka.admin import AclOperation  # type: ignore[attr-defined]
 
-from codeconvoy.orchestrator.operations.findings import Grade
-from codeconvoy.orchestrator.operations.rights import OPERATOR, Grant
-from codeconvoy.orchestrator.processes.access import SUBMITTER
+from codeconvoy.orchestrator.admin.operations.findings import Grade
+from codeconvoy.orchestrator.admin.operations.rights import OPERATOR, Grant
+from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER
 from codeconvoy.schemas.job_facts import JobStatus
 from tests.support.fleets import CORE, SESSION_MS, Fleet
 from tests.support.git_repos import repository

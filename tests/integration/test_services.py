@@ -10,19 +10,24 @@ import pytest
 from redis import Redis
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
-from codeconvoy.orchestrator.local.jars import kafka_jars
-from codeconvoy.orchestrator.local.local_fleet import only_here
-from codeconvoy.orchestrator.local.programs import embedded_redis_binary
-from codeconvoy.orchestrator.local.service_choice import ServicePaths, choose_broker, choose_redis
-from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis, kafka_answers, redis_answers
-from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
+from codeconvoy.orchestrator.hosting.local.programs import embedded_redis_binary
+from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_broker, choose_redis
+from codeconvoy.orchestrator.hosting.local.services import (
+    LocalKafka,
+    LocalRedis,
+    kafka_answers,
+    redis_answers,
+)
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.bus.kafka.bus import KafkaBus
-from codeconvoy.workers.bus.protocol import Committed, Outgoing, TopicPartition
 from codeconvoy.workers.llm.prompt_store import KEEP, RedisPrompts
 from codeconvoy.workers.llm.proxy.conversation import CountedRequest
 from codeconvoy.workers.llm.safeguards.chain import shared_cells
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, TopicPartition
 from tests.contract.worlds import read_all
 from tests.support.fleets import until
 from tests.support.group_members import Listener, joined, values
@@ -33,8 +38,8 @@ from tests.support.waits import WAIT_SECONDS
 NOBODY = CLOSED
 IMPORTS = (
     "import os, sys; from pathlib import Path; "
-    "from codeconvoy.orchestrator.local.service_choice import ServicePaths, choose_redis; "
-    "from codeconvoy.orchestrator.local.services import LocalKafka; "
+    "from codeconvoy.orchestrator.hosting.local.service_choice import ServicePaths, choose_redis; "
+    "from codeconvoy.orchestrator.hosting.local.services import LocalKafka; "
     "paths = [Path(path) for path in sys.argv[1:]]"
 )
 

@@ -44,6 +44,7 @@ def test_a_component_that_cannot_start_leaves_the_others_working(
             assert text.count(f'convoy_healthy{{component="{name}"}} 1.0\n') == 1
         assert shared.terminate() == 0
         assert (
-            " ERROR late codeconvoy.orchestrator.processes.host late failed, restarting in " in shared.log()
+            " ERROR late codeconvoy.orchestrator.hosting.processes.host late failed, restarting in "
+            in shared.log()
         )
         assert "has drained" in shared.log().splitlines()[-1]

@@ -15,7 +15,7 @@ KEY = "the-key-of-the-model"
 LINE = "# improved"
 CONTENT = b'"""A module."""\n\n\ndef one():\n    return 1\n'
 TELLING = (
-    "import atexit, sys; from codeconvoy.orchestrator.cli import main\n"
+    "import atexit, sys; from codeconvoy.orchestrator.ui.cli import main\n"
     "what = ('opentelemetry.sdk.trace', 'opentelemetry.exporter.otlp')\n"
     "atexit.register(lambda: print('loaded:', *(name for name in what if name in sys.modules)))\n"
     "main()"

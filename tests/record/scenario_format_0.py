@@ -4,7 +4,7 @@ from tests.record.released_fleet import MODELS, TEXT, conflict, model_roles, tas
 from tests.support.fleets import FOLDS
 
 COMMIT = "f9bd88a"
-MODULE = "codeconvoy.orchestrator.cli"
+MODULE = "codeconvoy.orchestrator.ui.cli"
 FILES = ("merged.py", "lost.py", "reworked.py", "rejected.py", "disputed.py", "waiting.py", "edited.py")
 CRITIC = """
 [roles.critic]

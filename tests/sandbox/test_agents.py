@@ -12,12 +12,12 @@ import pytest
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.sandbox import sandbox as sandbox_module
-from codeconvoy.workers.sandbox.limits import Limits
-from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
-from codeconvoy.workers.sandbox.session import Session
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.isolation.sandbox.session import Session
 from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork
 from tests.support.checkout_world import CheckoutWorld
 from tests.support.git_repos import git

@@ -6,18 +6,18 @@ from functools import partial
 
 import pytest
 
-from codeconvoy.orchestrator.project.kinds import detect_kinds
-from codeconvoy.orchestrator.project.manifests import ProjectFiles
-from codeconvoy.workers.checkouts import build_caches
-from codeconvoy.workers.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.checkouts.snapshots import read_commit
-from codeconvoy.workers.sandbox.limits import Limits
-from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
+from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
+from codeconvoy.workers.isolation.checkouts import build_caches
+from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.snapshots import read_commit
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
-from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.git_repos import commit
 from tests.support.preparing import Project
 

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 import trustme
 
-from codeconvoy.workers.checkouts.update import with_edits
-from codeconvoy.workers.sandbox import addresses, web_proxy
-from codeconvoy.workers.sandbox.downloads import DownloadRules
-from codeconvoy.workers.toolchains.mirrors import WebAccess, WebOrigin
+from codeconvoy.workers.isolation.checkouts.update import with_edits
+from codeconvoy.workers.isolation.sandbox import addresses, web_proxy
+from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
+from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess, WebOrigin
 from tests.support.preparing import Project, plant
 from tests.support.registry import GO_MODULE, LOGIN, PASSWORD, serve_registry
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from codeconvoy.workers.sandbox import command_run
-from codeconvoy.workers.sandbox.command_run import CommandOutcome
-from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox import command_run
+from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.sandbox.limits import Limits
 from tests.support.directories import copy_of
 
 UNITTEST = "{python} -m unittest test_it.py"

@@ -7,9 +7,9 @@ import pytest
 
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.checkouts.checkouts import Checkouts
-from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
+from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner

@@ -9,8 +9,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from codeconvoy.workers.sandbox.command_run import run
-from codeconvoy.workers.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.command_run import run
+from codeconvoy.workers.isolation.sandbox.limits import Limits
 from tests.support.git_repos import repository
 from tests.support.ordinary_user import UID
 
@@ -81,7 +81,7 @@ def test_an_unsandboxed_worker_runs_commands_where_keyctl_is_refused() -> None:
     """A sandbox stands for the container: like Docker's default filter, it refuses keyctl and namespaces."""
     worker = """
 import asyncio
-from codeconvoy.workers.sandbox import command_run, limits, policy
+from codeconvoy.workers.isolation.sandbox import command_run, limits, policy
 lenient = policy.SandboxPolicy(unsandboxed=True)
 outcome = asyncio.run(command_run.run("echo ran", str, limits.Limits(), policy=lenient, tests=False))
 print(outcome.sandbox, outcome.output_tail.decode())

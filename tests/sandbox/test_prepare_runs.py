@@ -7,8 +7,8 @@ import threading
 import pytest
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.checkouts import preparation
-from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.checkouts import preparation
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from tests.support.preparing import Project, plant
 
 FILES = {

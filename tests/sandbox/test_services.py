@@ -9,17 +9,17 @@ import pytest
 
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.services import ServiceSpec
-from codeconvoy.workers.sandbox import sandbox as sandbox_module
-from codeconvoy.workers.sandbox import services as services_module
-from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.command_run import run
-from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.sandbox.service_presets import MAX_SERVICES
-from codeconvoy.workers.sandbox.services import SandboxServices
-from codeconvoy.workers.toolchains.shared_files import SharedFile
-from codeconvoy.workers.toolchains.toolchains import Toolchains
+from codeconvoy.workers.isolation.sandbox import sandbox as sandbox_module
+from codeconvoy.workers.isolation.sandbox import services as services_module
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.command_run import run
+from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.sandbox.service_presets import MAX_SERVICES
+from codeconvoy.workers.isolation.sandbox.services import SandboxServices
+from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile
+from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
 from tests.support.waits import WAIT_SECONDS
 
 LIMITS = replace(FOR_CHECKOUTS, wall_seconds=WAIT_SECONDS)

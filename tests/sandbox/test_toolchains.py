@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.operations.sandbox_view import describe_view
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.toolchains import toolchains
+from codeconvoy.workers.isolation.toolchains import toolchains
 from tests.support.preparing import Project, plant
 
 SECRET = "canary-4711"

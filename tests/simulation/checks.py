@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from codeconvoy.orchestrator.audit.approvals import approval_faults, needs_approval
+from codeconvoy.orchestrator.admin.audit.approvals import approval_faults, needs_approval
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Event, Strategy
 from codeconvoy.schemas.job import fold as job_fold
@@ -18,9 +18,9 @@ from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.schemas.workspace.state import File, Workspace
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.projection.contents import contents_of
-from codeconvoy.workers.projection.job_projector import JOBS
-from codeconvoy.workers.projection.projector import WORKSPACES, ProjectedWorkspace
+from codeconvoy.workers.runtime.projection.contents import contents_of
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import WORKSPACES, ProjectedWorkspace
 from tests.simulation.fleet import SimFleet
 from tests.simulation.line import Line
 from tests.simulation.plans import WORKSPACE

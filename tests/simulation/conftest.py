@@ -8,7 +8,7 @@ from concurrent.futures import Future, ProcessPoolExecutor
 
 import pytest
 
-from codeconvoy.orchestrator.processes.host import collect_rarely
+from codeconvoy.orchestrator.hosting.processes.host import collect_rarely
 from tests.simulation.simulation import Verdict, simulate
 
 

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import Flaw, Undecodable
-from codeconvoy.workers.bus.protocol import Outgoing, Record
-from codeconvoy.workers.engine.fold_consumer import Wanted, not_loaded
-from codeconvoy.workers.store.reads import ReadFields
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.engine.fold_consumer import Wanted, not_loaded
+from codeconvoy.workers.runtime.store.reads import ReadFields
 
 NAME = "counter"
 EFFECTS = ("done", "gave-up")

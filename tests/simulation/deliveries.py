@@ -14,8 +14,8 @@ from random import Random
 from typing import Any
 
 from codeconvoy.schemas.errors import Undecodable
-from codeconvoy.workers.bus.protocol import Outgoing, Record
-from codeconvoy.workers.engine.handler import AWAY, Handler
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
 from tests.simulation.process import SimProcess
 from tests.simulation.services import Notes, WatchedBroker
 

@@ -6,8 +6,8 @@ What has to be true of each single call is looked at as it begins: see `deliveri
 from collections import defaultdict
 from collections.abc import Iterator
 
-from codeconvoy.workers.bus.dead_letter import HEADER
-from codeconvoy.workers.bus.protocol import Record, TopicPartition
+from codeconvoy.workers.runtime.bus.dead_letter import HEADER
+from codeconvoy.workers.runtime.bus.protocol import Record, TopicPartition
 from tests.simulation.counting import EFFECTS, NAME
 from tests.simulation.engine_plans import GIVEN_UP, Mood, TaskPlan
 from tests.simulation.engine_world import DEATHS, WORKER, EngineWorld

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterator, Sequence
 
 from codeconvoy.schemas.errors import Flaw, Unavailable, Undecodable
 from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, Topics, partition_of
-from codeconvoy.workers.bus.dead_letter import skip_mark
-from codeconvoy.workers.bus.protocol import Outgoing, Record, TopicPartition
-from codeconvoy.workers.engine.fold_consumer import FoldLimits
-from codeconvoy.workers.engine.handler import PoolLimits
-from codeconvoy.workers.store.partition_state import OFFSET
+from codeconvoy.workers.runtime.bus.dead_letter import skip_mark
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
+from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.runtime.store.partition_state import OFFSET
 from tests.simulation.counting import EFFECTS, NAME, Counting, fields_of
 from tests.simulation.engine_plans import KEYS, EnginePlan, Mood, TaskPlan
 from tests.simulation.loop import SimulationLoop

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from random import Random
 
-from codeconvoy.workers.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.simulation.process import SimProcess
 from tests.simulation.world import World
 

@@ -21,19 +21,24 @@ from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobFinished
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Outgoing, Reader, TopicPartition
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.detector.conflict_detector import Detector
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits
-from codeconvoy.workers.engine.handler import Handler, PoolLimits
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
-from codeconvoy.workers.projection.contents import Contents
-from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES, ResultIndex, WorkspaceProjector
-from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.stored_fields import StoredFields
 from codeconvoy.workers.roles.handlers import Handlers
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, TopicPartition
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits
+from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
+from codeconvoy.workers.runtime.projection.contents import Contents
+from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
+from codeconvoy.workers.runtime.projection.projector import (
+    RESULTS,
+    WORKSPACES,
+    ResultIndex,
+    WorkspaceProjector,
+)
+from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
 from codeconvoy.workers.tasks.agents.contexts import ContextReader
 from codeconvoy.workers.tasks.agents.executor import AgentTasks

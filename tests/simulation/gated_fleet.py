@@ -20,10 +20,10 @@ from codeconvoy.schemas.proposals import Edit, ProposalRecord, Proposed
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.git.contents import changed_since
-from codeconvoy.workers.projection.protocol import Workspaces
 from codeconvoy.workers.roles.handlers import Handlers
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.checks.gate.gate import Gate

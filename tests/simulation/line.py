@@ -13,7 +13,7 @@ from codeconvoy.schemas.events import Entry, Strategy
 from codeconvoy.schemas.proposals import Close, Edit, ProposalRecord, Proposed, WorkspaceOpened
 from codeconvoy.schemas.workspace.landing import Verdict, fold
 from codeconvoy.schemas.workspace.state import Workspace
-from codeconvoy.workers.projection.contents import contents_of
+from codeconvoy.workers.runtime.projection.contents import contents_of
 
 Tree = Mapping[str, Entry]
 

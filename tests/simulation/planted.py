@@ -10,16 +10,16 @@ from typing import Any
 from unittest.mock import patch
 
 from codeconvoy.schemas.errors import Unavailable, Undecodable
-from codeconvoy.workers.bus.protocol import Committed, Outgoing, Producer, Record, TopicPartition
-from codeconvoy.workers.engine import fold_engine, pool_engine
-from codeconvoy.workers.engine.crash_counts import At, Attempt, Attempts
-from codeconvoy.workers.engine.done_offsets import Offsets, encode
-from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.engine.fold_states import FoldStates
-from codeconvoy.workers.engine.lanes import Delivery, Lane, Lanes
-from codeconvoy.workers.engine.pool_engine import PoolEngine
-from codeconvoy.workers.engine.pool_rebalances import PoolRebalances
-from codeconvoy.workers.engine.pool_tasks import PoolTasks
+from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, Producer, Record, TopicPartition
+from codeconvoy.workers.runtime.engine import fold_engine, pool_engine
+from codeconvoy.workers.runtime.engine.crash_counts import At, Attempt, Attempts
+from codeconvoy.workers.runtime.engine.done_offsets import Offsets, encode
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.engine.fold_states import FoldStates
+from codeconvoy.workers.runtime.engine.lanes import Delivery, Lane, Lanes
+from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
+from codeconvoy.workers.runtime.engine.pool_rebalances import PoolRebalances
+from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
 from tests.simulation.engine_world import WENT_ON
 from tests.simulation.world import NEVER, Engines
 from tests.support.fakes.engine_stores import NoLeases

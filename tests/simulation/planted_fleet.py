@@ -23,9 +23,9 @@ from codeconvoy.schemas.workspace import landing
 from codeconvoy.schemas.workspace.landing import IGNORED, Verdict
 from codeconvoy.schemas.workspace.state import OPEN, Round, Workspace
 from codeconvoy.workers.detector.answers import fact_of
-from codeconvoy.workers.engine.fold_consumer import FoldLimits
-from codeconvoy.workers.projection.contents import Blobs, Contents
-from codeconvoy.workers.projection.task_records import TaskRecords
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldLimits
+from codeconvoy.workers.runtime.projection.contents import Blobs, Contents
+from codeconvoy.workers.runtime.projection.task_records import TaskRecords
 from codeconvoy.workers.tasks.checks.gate.search import BlameFirst, Evidence, RunChecks
 from tests.simulation.world import NEVER
 
@@ -106,7 +106,7 @@ class FleetBug:
 
 _FOLDS = (
     "codeconvoy.workers.detector.conflict_detector.fold",
-    "codeconvoy.workers.projection.projector.fold",
+    "codeconvoy.workers.runtime.projection.projector.fold",
     "tests.simulation.line.fold",
 )
 _NOT_AGAIN = {"tests.simulation.fleet.FoldLimits": partial(FoldLimits, resend_seconds=0)}
@@ -159,14 +159,14 @@ PLANTED_IN_FLEET: Mapping[str, FleetBug] = {
     ),
     "outputs lost": FleetBug(_NOT_AGAIN, ["_events"]),
     "contents dropped": FleetBug(
-        {"codeconvoy.workers.projection.contents.Contents._read": read_nothing}, ["_snapshots"]
+        {"codeconvoy.workers.runtime.projection.contents.Contents._read": read_nothing}, ["_snapshots"]
     ),
     "a job for each record": FleetBug(
         {"codeconvoy.schemas.ids.job_id": lambda key, partition, offset: derived("job", key.hex(), offset)},
         ["_answers"],
     ),
     "results without their round": FleetBug(
-        {"codeconvoy.workers.projection.task_records.TaskRecords.results": results_of_any_round},
+        {"codeconvoy.workers.runtime.projection.task_records.TaskRecords.results": results_of_any_round},
         ["_prompt"],
         is_calm=True,
     ),

@@ -13,9 +13,9 @@ from random import Random
 from typing import Any
 
 from codeconvoy.schemas.errors import PartitionLost, Unavailable
-from codeconvoy.workers.engine.crash_counts import At, Attempt, Attempts
-from codeconvoy.workers.engine.leases import Lease, Leases
-from codeconvoy.workers.store.partition_state import Loaded, MemoryStore, StateStore, Write
+from codeconvoy.workers.runtime.engine.crash_counts import At, Attempt, Attempts
+from codeconvoy.workers.runtime.engine.leases import Lease, Leases
+from codeconvoy.workers.runtime.store.partition_state import Loaded, MemoryStore, StateStore, Write
 from tests.simulation.services import Notes
 from tests.support.fakes.bus import MemoryBus
 

@@ -6,9 +6,9 @@ from random import Random
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.workers.projection.contents import Blobs
-from codeconvoy.workers.projection.protocol import SeenFile, Snapshot
-from codeconvoy.workers.projection.workspaces import StoredWorkspaces
+from codeconvoy.workers.runtime.projection.contents import Blobs
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
+from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
 from tests.simulation.process import SimProcess
 
 FORGOTTEN = 0.3

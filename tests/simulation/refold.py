@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from codeconvoy.schemas.errors import Undecodable
-from codeconvoy.workers.bus.protocol import Outgoing, Record, TopicPartition
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer
-from codeconvoy.workers.engine.fold_partition import LAST
-from codeconvoy.workers.engine.recent_outputs import PREFIX as SENT
-from codeconvoy.workers.store.partition_state import LIVE, OFFSET, MemoryStore
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
+from codeconvoy.workers.runtime.engine.fold_partition import LAST
+from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
+from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET, MemoryStore
 from tests.support.fakes.broker import MemoryBroker
 
 DUE = "!due:"

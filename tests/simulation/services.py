@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable
 from copy import deepcopy
 from random import Random
 
-from codeconvoy.workers.bus.protocol import Committed, Outgoing, Record, TopicPartition
-from codeconvoy.workers.engine.done_offsets import decode
-from codeconvoy.workers.store.partition_state import MemoryStore
+from codeconvoy.workers.runtime.bus.protocol import Committed, Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.done_offsets import decode
+from codeconvoy.workers.runtime.store.partition_state import MemoryStore
 from tests.support.fakes.broker import ConsumerGroup, LogEntry, MemoryBroker
 from tests.support.fakes.engine_stores import MemoryAttempts, MemoryLeases
 

@@ -32,8 +32,8 @@ from codeconvoy.schemas.tasks import (
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
 from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.git.contents import is_in_git
-from codeconvoy.workers.projection.protocol import SeenFile, Workspaces
-from codeconvoy.workers.resolution.regions import PartialMerge
+from codeconvoy.workers.merge.regions import PartialMerge
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, Workspaces
 from codeconvoy.workers.tasks.git.revert import revert
 from codeconvoy.workers.tasks.git.workspace_access import PEOPLE, WorkspaceAccess, files_after
 

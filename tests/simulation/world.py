@@ -18,15 +18,15 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Outgoing, Producer, TopicPartition
-from codeconvoy.workers.engine.context import EngineContext
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits, Observer
-from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.engine.handler import Handler, PoolLimits
-from codeconvoy.workers.engine.health import Health
-from codeconvoy.workers.engine.metrics import EngineMetrics, Families
-from codeconvoy.workers.engine.pool_engine import PoolEngine
-from codeconvoy.workers.store.partition_state import OFFSET
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer, TopicPartition
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits, Observer
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
+from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
+from codeconvoy.workers.runtime.store.partition_state import OFFSET
 from tests.simulation.deliveries import Deliveries, RecordingHandler
 from tests.simulation.loop import SimulationLoop
 from tests.simulation.process import CURRENT, Killed, SimProcess, Weather

@@ -21,7 +21,7 @@ from tempfile import mkdtemp
 
 from rich.console import Console
 
-from codeconvoy.orchestrator.processes.stop_signals import terminating
+from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.soak.own_fleet import run_own_fleet
 from tests.soak.run import run

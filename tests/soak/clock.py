@@ -46,6 +46,6 @@ def shared_clock(file: Path) -> dict[str, str]:
 if __name__ == "__main__":
     move_clock(Path(os.environ[CLOCK_FILE]))
     # Not before: a module may keep the function that it has found.
-    from codeconvoy.orchestrator import cli
+    from codeconvoy.orchestrator.ui import cli
 
     cli.main()

@@ -16,14 +16,14 @@ from confluent_kafka.admin import AdminClient
 from redis import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import state_name
-from codeconvoy.orchestrator.local.services import LocalKafka, LocalRedis
+from codeconvoy.orchestrator.hosting.local.services import LocalKafka, LocalRedis
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.kafka.client import admin_settings, producer_settings, reader_settings
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.projection.job_projector import JOBS
-from codeconvoy.workers.projection.projector import RESULTS, WORKSPACES
-from codeconvoy.workers.store.partition_state import state_key
+from codeconvoy.workers.runtime.bus.kafka.client import admin_settings, producer_settings, reader_settings
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.store.partition_state import state_key
 from tests.soak import careless
 from tests.soak.agent import __file__ as agent
 from tests.soak.clock import CLOCK_FILE, set_clock

@@ -9,7 +9,7 @@ from signal import SIGCONT, SIGSTOP
 
 import psutil
 
-from codeconvoy.orchestrator.local.daemons import Daemon, free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
 from tests.soak.schedule import Cut
 
 

@@ -11,8 +11,8 @@ from typing import Any, get_args
 import msgspec
 import yaml
 
-from codeconvoy.orchestrator.operations.dead_letters import kind_of
-from codeconvoy.orchestrator.processes.access import SUBMITTER, Access, access_by_process
+from codeconvoy.orchestrator.admin.operations.dead_letters import kind_of
+from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, Access, access_by_process
 from codeconvoy.schemas import answers, commands, events, job_spec, messages, services, submissions
 from codeconvoy.schemas.encoding.codec import FILES
 from codeconvoy.schemas.job.state import MERGE_ROLE, RUNNER_ROLE

@@ -23,12 +23,12 @@ from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
-from codeconvoy.workers.checkouts.overlay import mount_snapshot
 from codeconvoy.workers.detector.answers import merge_task_of
+from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.redact import PATTERN_REDACTOR
-from codeconvoy.workers.sandbox.limits import Limits
-from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.sandbox.sandbox import open_sandbox
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
 from codeconvoy.workers.tasks.agents.coding.editing import EditRound
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands

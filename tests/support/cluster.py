@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from codeconvoy.orchestrator.local.daemons import Daemon, free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import Daemon, free_ports
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.agents.coding.messages import INTERRUPTED
 from tests.support.agent_jobs import KEY

@@ -5,10 +5,10 @@ from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MergeTry
 from codeconvoy.schemas.tasks import EditWork, MergeWork, PlanWork, ReviewWork, Task, TestWork, Work
 from codeconvoy.workers.agents.contract import Context, EarlierWork, Intent, Merge
-from codeconvoy.workers.projection.protocol import SeenFile
-from codeconvoy.workers.repo_map.repo_map import RepoMap
-from codeconvoy.workers.resolution.partial_merge import partial_merge
-from codeconvoy.workers.resolution.sides import Sides
+from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap
+from codeconvoy.workers.merge.partial_merge import partial_merge
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 BASE = b"def one():\n    return 1\n"
 

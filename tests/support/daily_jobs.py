@@ -8,14 +8,14 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.orchestrator.audit.audit import Sources, audit
-from codeconvoy.orchestrator.audit.report import Report
+from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
+from codeconvoy.orchestrator.admin.audit.report import Report
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
 from codeconvoy.workers.agents.contract import Context, Edits, FileEdit
-from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.git_repos import tree_of
 from tests.support.memory_fleet import CODEC, MemoryFleet
 

@@ -17,7 +17,7 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.kafka.client import reader_settings
+from codeconvoy.workers.runtime.bus.kafka.client import reader_settings
 from tests.support.gated_agent import Call
 
 Round = tuple[str, int]

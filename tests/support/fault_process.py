@@ -22,12 +22,12 @@ from unittest.mock import patch
 
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.workers.agents.contract import Agent, Answer, Context
-from codeconvoy.workers.bus.kafka.consumer import KafkaConsumer
-from codeconvoy.workers.bus.kafka.producer import KafkaProducer
-from codeconvoy.workers.bus.protocol import Outgoing
 from codeconvoy.workers.roles import handlers
 from codeconvoy.workers.roles.factory import make_agent
-from codeconvoy.workers.store.partition_state import RedisStore
+from codeconvoy.workers.runtime.bus.kafka.consumer import KafkaConsumer
+from codeconvoy.workers.runtime.bus.kafka.producer import KafkaProducer
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.store.partition_state import RedisStore
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from tests.support.command_line import run_command_line
 from tests.support.fleets import Program, forked

@@ -32,8 +32,8 @@ import yaml
 from confluent_kafka import ConsumerGroupState, KafkaException
 from confluent_kafka.admin import AdminClient
 
-from codeconvoy.orchestrator.audit.audit import Sources, audit
-from codeconvoy.orchestrator.audit.report import Report
+from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
+from codeconvoy.orchestrator.admin.audit.report import Report
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
@@ -44,9 +44,9 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.topics import Topics, file_key
-from codeconvoy.workers.bus.kafka.client import admin_settings
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.projection.projector import WORKSPACES
+from codeconvoy.workers.runtime.bus.kafka.client import admin_settings
+from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from tests.support.command_line import Command, ForkedProcess, run_command_line
 from tests.support.services import delete_topics
 from tests.support.waits import WAIT_SECONDS

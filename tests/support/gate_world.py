@@ -10,7 +10,7 @@ from codeconvoy.schemas.job_facts import Queued
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.schemas.workspace.state import GateState
-from codeconvoy.workers.sandbox.junit import JunitReport, ReportedTest
+from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.checks.gate.gate import Gate

@@ -4,7 +4,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from codeconvoy.workers.bus.protocol import Bus, Committed, Consumer, Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import Bus, Committed, Consumer, Outgoing, Record, TopicPartition
 from tests.contract.worlds import SECONDS
 
 

@@ -16,17 +16,18 @@ import msgspec
 import typer
 from prometheus_client import CollectorRegistry
 
-from codeconvoy.orchestrator import cli, merge_command
+from codeconvoy.orchestrator import merge_command
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
-from codeconvoy.orchestrator.processes.status_server import StatusServer
+from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.ui import cli
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.agents.coding.program import OWN_OPTIONS
-from codeconvoy.workers.engine.metrics import Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.roles import factory, registry
+from codeconvoy.workers.runtime.engine.metrics import Families
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "python-api.md"
 PYTHON = "python "

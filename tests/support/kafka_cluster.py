@@ -10,9 +10,9 @@ from uuid import uuid4
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from codeconvoy.orchestrator.local.daemons import free_ports
-from codeconvoy.orchestrator.local.jars import kafka_jars
-from codeconvoy.orchestrator.local.services import LocalKafka
+from codeconvoy.orchestrator.hosting.local.daemons import free_ports
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.services import LocalKafka
 from tests.support.fleets import until
 from tests.support.services import jar_cache
 from tests.support.waits import WAIT_SECONDS

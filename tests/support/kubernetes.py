@@ -14,7 +14,7 @@ from pathlib import Path
 
 import yaml
 
-from codeconvoy.orchestrator.local.daemons import Daemon
+from codeconvoy.orchestrator.hosting.local.daemons import Daemon
 from tests.support.fleets import until
 from tests.support.ports import reserve_port
 

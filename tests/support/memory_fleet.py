@@ -22,33 +22,33 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Vote
-from codeconvoy.workers.bus.protocol import Outgoing, TopicPartition
-from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.detector.conflict_detector import Detector
-from codeconvoy.workers.engine.context import EngineContext
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, FoldLimits
-from codeconvoy.workers.engine.fold_engine import FoldEngine
-from codeconvoy.workers.engine.handler import PoolLimits
-from codeconvoy.workers.engine.health import Health
-from codeconvoy.workers.engine.metrics import EngineMetrics, Families
-from codeconvoy.workers.engine.pool_engine import PoolEngine
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
-from codeconvoy.workers.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.projection.contents import Contents
-from codeconvoy.workers.projection.job_projector import JOBS, JobProjector
-from codeconvoy.workers.projection.jobs import StoredJobs
-from codeconvoy.workers.projection.projector import (
+from codeconvoy.workers.roles.handlers import Handlers
+from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
+from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
+from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.runtime.projection.contents import Contents
+from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
+from codeconvoy.workers.runtime.projection.jobs import StoredJobs
+from codeconvoy.workers.runtime.projection.projector import (
     WORKSPACES,
     ChangePublisher,
     ResultIndex,
     WorkspaceProjector,
 )
-from codeconvoy.workers.projection.record_reader import RecordReader
-from codeconvoy.workers.projection.stored_fields import StoredFields
-from codeconvoy.workers.projection.workspaces import StoredWorkspaces
-from codeconvoy.workers.roles.handlers import Handlers
-from codeconvoy.workers.roles.worker_settings import WorkerSettings
-from codeconvoy.workers.store.partition_state import MemoryStore
+from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
+from codeconvoy.workers.runtime.projection.workspaces import StoredWorkspaces
+from codeconvoy.workers.runtime.store.partition_state import MemoryStore
 from codeconvoy.workers.tasks.agents.context_agent import ContextAgent
 from codeconvoy.workers.tasks.agents.contexts import ContextReader
 from codeconvoy.workers.tasks.agents.executor import AgentTasks

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psutil
 
-from codeconvoy.orchestrator.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from tests.support.fleets import until
 from tests.support.services import jar_cache
 

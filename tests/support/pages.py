@@ -15,7 +15,7 @@ from markdown_it.token import Token
 from typer.core import TyperGroup
 
 from codeconvoy.orchestrator import merge_command
-from codeconvoy.orchestrator.cli import make_app
+from codeconvoy.orchestrator.ui.cli import make_app
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])

@@ -4,7 +4,7 @@ a process that has them. (So SSL_CERT_FILE in the environment of a fork comes to
 import gc
 from importlib import import_module
 
-from codeconvoy.orchestrator.cli import make_app
+from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.workers.llm.providers.transport import trusted
 

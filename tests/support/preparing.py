@@ -7,20 +7,20 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.schemas.proposals import LeftOut
-from codeconvoy.workers.checkouts.collecting import Collected
-from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.forwarding import Forwarding
-from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
+from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
-from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support.checkout_world import CheckoutWorld
 
 

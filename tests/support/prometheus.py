@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from codeconvoy.orchestrator.local.daemons import free_ports
+from codeconvoy.orchestrator.hosting.local.daemons import free_ports
 from tests.support.fleets import until
 
 ROOT = Path(__file__).parents[2]

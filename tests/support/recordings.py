@@ -19,7 +19,7 @@ import redis
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from codeconvoy.workers.bus.kafka.producer import KafkaProducer
+from codeconvoy.workers.runtime.bus.kafka.producer import KafkaProducer
 from tests.support.command_line import run_command_line
 from tests.support.fleets import PARTITIONS, READY_SECONDS
 from tests.support.waits import WAIT_SECONDS

@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 from redis import Redis
 
-from codeconvoy.orchestrator.local.daemons import free_ports
-from codeconvoy.orchestrator.local.services import redis_answers
+from codeconvoy.orchestrator.hosting.local.daemons import free_ports
+from codeconvoy.orchestrator.hosting.local.services import redis_answers
 from tests.soak.proxy import forward
 from tests.support.fault_world import own_redis
 from tests.support.fleets import until

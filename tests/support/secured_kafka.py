@@ -18,9 +18,9 @@ from confluent_kafka.admin import (  # type: ignore[attr-defined]
     ResourceType,
 )
 
-from codeconvoy.orchestrator.local.jars import kafka_jars
-from codeconvoy.orchestrator.local.services import LocalKafka
-from codeconvoy.orchestrator.operations.rights import Grant
+from codeconvoy.orchestrator.admin.operations.rights import Grant
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.services import LocalKafka
 from tests.support.fleets import until
 from tests.support.services import jar_cache, java_classpath
 from tests.support.waits import WAIT_SECONDS

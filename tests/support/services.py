@@ -12,16 +12,16 @@ from pathlib import Path
 
 import redis
 
-from codeconvoy.orchestrator.local.jars import kafka_jars
-from codeconvoy.orchestrator.local.programs import JAVA_AT_LEAST, embedded_redis_binary, find_java
-from codeconvoy.orchestrator.local.services import (
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.programs import JAVA_AT_LEAST, embedded_redis_binary, find_java
+from codeconvoy.orchestrator.hosting.local.services import (
     LocalKafka,
     LocalRedis,
     docker_answers,
     kafka_answers,
     redis_answers,
 )
-from codeconvoy.orchestrator.operations.broker_admin import BrokerAdmin
 from codeconvoy.schemas.errors import Unavailable
 
 PATIENT_BROKER = {"broker.session.timeout.ms": "600000"}

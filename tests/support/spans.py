@@ -7,7 +7,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanContext, format_span_id, format_trace_id
 
-from codeconvoy.workers.bus.tracing import Tracing
+from codeconvoy.workers.runtime.bus.tracing import Tracing
 
 
 class Spans:

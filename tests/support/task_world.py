@@ -17,8 +17,8 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import MergeWork, Task, Work
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.workers.agents.contract import Agent
-from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.tasks.merges.executor import MergeTasks
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler

@@ -5,7 +5,7 @@ from typing import cast
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
-from codeconvoy.orchestrator.history.history import (
+from codeconvoy.orchestrator.views.history.history import (
     Causes,
     causes_of,
 )

@@ -35,8 +35,8 @@ from codeconvoy.workers.agents.model.agent import read_answer
 from codeconvoy.workers.agents.model.edit_format import Mismatch
 from codeconvoy.workers.agents.model.region_format import Filling, merged, merged_charset
 from codeconvoy.workers.agents.validators import Validator, objections, standard, writable
-from codeconvoy.workers.projection.protocol import SeenFile
-from codeconvoy.workers.resolution.regions import PartialMerge
+from codeconvoy.workers.merge.regions import PartialMerge
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import UTF_8, Unwritable, charset_of
 from codeconvoy.workers.source_code.text import rewritten
 

@@ -14,9 +14,9 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.projection.protocol import SeenFile
-from codeconvoy.workers.repo_map.repo_map import RepoMap
-from codeconvoy.workers.resolution.regions import PartialMerge
+from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap
+from codeconvoy.workers.merge.regions import PartialMerge
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 
 @dataclass(frozen=True, slots=True)

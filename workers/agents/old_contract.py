@@ -3,7 +3,7 @@
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.workers.agents.contract import EarlierWork
-from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 
 class _Version(SeenFile):

@@ -20,13 +20,13 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.schemas.workspace.landing import fold
 from codeconvoy.schemas.workspace.state import Workspace
-from codeconvoy.workers.bus.protocol import Outgoing, Record
-from codeconvoy.workers.bus.records import ReadAhead
 from codeconvoy.workers.detector.answers import DETECTOR, fact_of, merge_task_of, shortened
 from codeconvoy.workers.detector.events import events_of
-from codeconvoy.workers.engine.fold_consumer import FoldConsumer, Wanted
-from codeconvoy.workers.projection import workspace_fields
-from codeconvoy.workers.store.reads import ReadFields
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.records import ReadAhead
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted
+from codeconvoy.workers.runtime.projection import workspace_fields
+from codeconvoy.workers.runtime.store.reads import ReadFields
 
 logger = logging.getLogger(__name__)
 

@@ -4,7 +4,7 @@ from prometheus_client import CollectorRegistry, Counter
 from typing_extensions import override
 
 from codeconvoy.schemas.workspace.state import Workspace
-from codeconvoy.workers.engine.fold_consumer import Changes, Observer
+from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
 
 
 class GateMetrics(Observer[Workspace]):

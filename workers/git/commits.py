@@ -26,7 +26,7 @@ from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.git.signing import recommit
 from codeconvoy.workers.git.source import common_directory
 from codeconvoy.workers.git.trees import GIT_MODES, entry_at
-from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 _REF = "refs/heads/result"
 """A ref in our own repository, since fast-import needs one to write to."""

@@ -13,7 +13,7 @@ from codeconvoy.schemas.proposals import IN_GIT
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.pruned import borrow, open_base
 from codeconvoy.workers.git.source import fetch_commits
-from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
 
 
 async def read_contents(

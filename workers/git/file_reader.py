@@ -6,7 +6,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.git.contents import is_in_git, read_contents
-from codeconvoy.workers.projection.protocol import SeenFile, Snapshot, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot, Workspaces
 
 
 @dataclass(frozen=True, slots=True)

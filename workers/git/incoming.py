@@ -11,7 +11,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.results import Published
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import changed_files
-from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 Differences = Mapping[str, tuple[Entry | None, Entry | None]]
 """Entries before and after, by path."""

@@ -11,7 +11,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.git.incoming import Lineage, contains
 from codeconvoy.workers.git.merged import conflicting_paths, is_merged
-from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.protocol import Change
 
 _PATHS_SHOWN = 3
 

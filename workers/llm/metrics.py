@@ -2,9 +2,9 @@
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
-from codeconvoy.workers.engine.metrics import CALL_BUCKETS
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
+from codeconvoy.workers.runtime.engine.metrics import CALL_BUCKETS
 
 
 class ModelMetrics:

@@ -20,7 +20,7 @@ from typing_extensions import override
 from codeconvoy.schemas.events import Usage
 from codeconvoy.workers.llm.provider import Call, Message, Origin
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import reached
 
 KEEP_SECONDS = 7 * 24 * 3_600
 KEEP_MEGABYTES = 1_024

@@ -22,13 +22,13 @@ from codeconvoy.workers.agents.contract import Agent
 from codeconvoy.workers.agents.model.agent import ModelAgent, ignore_flaw, ignore_prompt
 from codeconvoy.workers.agents.model.edit_format import EditFlaw
 from codeconvoy.workers.agents.model.failover import Choice, FailoverAgent, ignore_switch
+from codeconvoy.workers.agents.model.repo_map import repo_map
 from codeconvoy.workers.agents.validators import Validator
 from codeconvoy.workers.llm.prices import check_prices
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import IDLE_SECONDS, Credentials, Provider, server_of
 from codeconvoy.workers.llm.providers.servers import VERSIONS, ServerAccess, access_of, url_of
 from codeconvoy.workers.llm.safeguards.chain import Switch
-from codeconvoy.workers.repo_map import repo_map
 from codeconvoy.workers.roles.codemod_check import check_codemod
 
 if TYPE_CHECKING:

@@ -6,15 +6,15 @@ from typing import Protocol
 from redis.asyncio import Redis
 
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.workers.bus.protocol import Bus, Reader
-from codeconvoy.workers.bus.tracing import Tracing
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
-from codeconvoy.workers.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
+from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
+from codeconvoy.workers.runtime.bus.tracing import Tracing
+from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 

@@ -8,17 +8,17 @@ from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
 from codeconvoy.workers.agents.model.default_prompts import DEFAULT_PROMPTS
-from codeconvoy.workers.checkouts.checkouts import Checkouts
-from codeconvoy.workers.checkouts.snapshots import Snapshots
+from codeconvoy.workers.agents.model.repo_map.mapper import Mapper, RedisMaps
+from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS
-from codeconvoy.workers.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.repo_map.mapper import Mapper, RedisMaps
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
 from codeconvoy.workers.roles.fleet_protocol import WorkerFleet
 from codeconvoy.workers.roles.sandboxes import preparations_of
+from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.tasks.agents.coding.agent import CodingAgent
 from codeconvoy.workers.tasks.agents.coding.runs import Tools
 from codeconvoy.workers.tasks.agents.context_agent import ContextAgent

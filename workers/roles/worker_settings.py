@@ -7,9 +7,9 @@ whole, and `Handlers` gives each executor the ones that it uses.
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from codeconvoy.workers.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.git.identity_settings import IdentitySettings
-from codeconvoy.workers.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
+from codeconvoy.workers.isolation.sandbox.limits import OVERLAY_FILES, PREPARED_MEGABYTES
+from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)

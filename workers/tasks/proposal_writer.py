@@ -12,12 +12,12 @@ from codeconvoy.schemas.job_facts import FactPayload, JobFact, TaskDelayed, Work
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, StoredResult
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.backoff import poll
-from codeconvoy.workers.bus.protocol import Outgoing, Producer
-from codeconvoy.workers.bus.tracing import OFF, Tracing
-from codeconvoy.workers.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.projection.draft_parts import split_draft
-from codeconvoy.workers.projection.protocol import Workspaces
-from codeconvoy.workers.projection.workspace_fields import round_field
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.runtime.projection.draft_parts import split_draft
+from codeconvoy.workers.runtime.projection.protocol import Workspaces
+from codeconvoy.workers.runtime.projection.workspace_fields import round_field
 
 _PAUSES = (0.1, 1.0)
 

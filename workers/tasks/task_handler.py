@@ -49,11 +49,11 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
-from codeconvoy.workers.bus.protocol import Outgoing, Reader, Record
-from codeconvoy.workers.bus.tracing import OFF, Tracing
-from codeconvoy.workers.engine.handler import AWAY, Handler
-from codeconvoy.workers.projection.protocol import Records, Workspaces
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Reader, Record
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.engine.handler import AWAY, Handler
+from codeconvoy.workers.runtime.projection.protocol import Records, Workspaces
 from codeconvoy.workers.tasks.pauses import Pauses
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter, wait_for
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, redact_payload

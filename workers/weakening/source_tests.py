@@ -13,7 +13,7 @@ from tree_sitter import Language, Node, Parser
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.job_spec import TEST_GLOBS
-from codeconvoy.workers.resolution.grammars import GRAMMARS
+from codeconvoy.workers.merge.grammars import GRAMMARS
 
 MAX_PARSED_BYTES = 1_000_000
 """A larger test file counts as one test."""

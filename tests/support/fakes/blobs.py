@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from codeconvoy.workers.projection.contents import Blobs
+from codeconvoy.workers.runtime.projection.contents import Blobs
 
 
 class MemoryBlobs:

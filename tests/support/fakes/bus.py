@@ -12,8 +12,8 @@ from collections.abc import Mapping, Sequence
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError
-from codeconvoy.workers.bus.limits import check_limits
-from codeconvoy.workers.bus.protocol import (
+from codeconvoy.workers.runtime.bus.limits import check_limits
+from codeconvoy.workers.runtime.bus.protocol import (
     Bus,
     Outgoing,
     Producer,

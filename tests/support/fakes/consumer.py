@@ -7,8 +7,14 @@ from dataclasses import dataclass
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BusError, Fenced
-from codeconvoy.workers.bus.limits import check_limits
-from codeconvoy.workers.bus.protocol import Committed, Consumer, RebalanceListener, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.limits import check_limits
+from codeconvoy.workers.runtime.bus.protocol import (
+    Committed,
+    Consumer,
+    RebalanceListener,
+    Record,
+    TopicPartition,
+)
 from tests.support.fakes.broker import ConsumerGroup, MemoryBroker, no_answer
 
 YieldPoint = Callable[[str], Awaitable[None]]

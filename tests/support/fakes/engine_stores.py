@@ -4,8 +4,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 from typing_extensions import override
 
-from codeconvoy.workers.engine.crash_counts import UNSUSPECTED, At, Attempt, Attempts
-from codeconvoy.workers.engine.leases import RELEASED, Lease, Leases
+from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, At, Attempt, Attempts
+from codeconvoy.workers.runtime.engine.leases import RELEASED, Lease, Leases
 
 
 class MemoryAttempts(Attempts):

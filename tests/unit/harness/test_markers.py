@@ -6,10 +6,10 @@ import shutil
 
 import pytest
 
-from codeconvoy.workers.sandbox.command_run import run
-from codeconvoy.workers.sandbox.limits import Limits
-from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.toolchains.toolchains import find_toolchains
+from codeconvoy.workers.isolation.sandbox.command_run import run
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from tests.support.markers import needs_of
 
 policies = pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.processes.components import SERVICE_SLOTS
+from codeconvoy.orchestrator.hosting.processes.components import SERVICE_SLOTS
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.roles.registry import builtin_roles
 from tests.support.fleets import CORE

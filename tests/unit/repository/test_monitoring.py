@@ -10,13 +10,13 @@ import yaml
 from prometheus_client import CollectorRegistry, generate_latest
 from redis.asyncio import Redis
 
-from codeconvoy.orchestrator.processes.status_server import StatusServer
+from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.service.job_metrics import JobMetrics
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
-from codeconvoy.workers.engine.metrics import Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.runtime.engine.metrics import Families
 from tests.support.dashboards import DIRECTORY, PANELS, written
 from tests.support.pages import ROOT, anchors
 from tests.support.prometheus import RULES, alerts, promtool

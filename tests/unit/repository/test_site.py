@@ -8,7 +8,7 @@ import sys
 import pytest
 import typer.main
 
-from codeconvoy.orchestrator.cli import make_app
+from codeconvoy.orchestrator.ui.cli import make_app
 from tests.support.pages import ROOT
 
 

@@ -17,7 +17,7 @@ from codeconvoy.workers.agents.codemod.ruff_rules import RuffRules
 from codeconvoy.workers.agents.codemod.source import RuleSet, Unparsable, is_python, parse
 from codeconvoy.workers.agents.codemod.tidy_rules import TidyRules
 from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, FileEdit, Vote
-from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 DEFAULT_TARGET = "py39"
 

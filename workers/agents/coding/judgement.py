@@ -12,13 +12,13 @@ from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
-from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.collecting import TOO_LARGE, Collected
-from codeconvoy.workers.checkouts.side_work import find_side_work
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
+from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
+from codeconvoy.workers.merge.markers import original_of
+from codeconvoy.workers.merge.restoration import MARKED, Undoing
+from codeconvoy.workers.merge.validate import unreadable
 from codeconvoy.workers.redact import OUT_OF_GIT
-from codeconvoy.workers.resolution.markers import original_of
-from codeconvoy.workers.resolution.restoration import MARKED, Undoing
-from codeconvoy.workers.resolution.validate import unreadable
 
 _MAX_NAMED_CHARS = 1_200
 """A job cuts long reasons, and the command that prints the patch comes after the paths."""

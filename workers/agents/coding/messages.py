@@ -8,8 +8,8 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
-from codeconvoy.workers.resolution.lock_files import REGENERATE, is_lock_file
-from codeconvoy.workers.sandbox.service_presets import variables_of
+from codeconvoy.workers.isolation.sandbox.service_presets import variables_of
+from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 
 NOTHING_TO_DO = "NOTHING TO DO"
 ANSWER = "ANSWER"

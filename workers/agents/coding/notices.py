@@ -4,9 +4,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from difflib import unified_diff
 from itertools import accumulate
 
-from codeconvoy.workers.resolution.file_history import FileVersion
-from codeconvoy.workers.resolution.regions import BINARY_PROBE
-from codeconvoy.workers.resolution.restoration import Undoing
+from codeconvoy.workers.merge.file_history import FileVersion
+from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.restoration import Undoing
 
 MAX_DIFF_CHARS = 20_000
 """The room for diffs in one notice. Further changes are only named: their work is in the files."""

@@ -13,8 +13,13 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION
 from codeconvoy.workers.agents.coding.presets import Preset, preset_of, presets
-from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.toolchains.programs import SYSTEM, holds_home, installation_of, interpreter_of
+from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.isolation.toolchains.programs import (
+    SYSTEM,
+    holds_home,
+    installation_of,
+    interpreter_of,
+)
 
 MEGABYTE = 1024**2
 OWN_OPTIONS: Mapping[str, tuple[str, str]] = {

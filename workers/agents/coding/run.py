@@ -22,13 +22,13 @@ from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.agents.coding.refusals import Refusals
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.agents.size_limits import patch_hint
-from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.collecting import Collected
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
-from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 MAX_TURNS = 3
 """Failed turns allowed in one round."""

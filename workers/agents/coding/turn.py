@@ -15,8 +15,8 @@ from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.presets import Preset, encode_message
 from codeconvoy.workers.agents.coding.printed_events import Progress, progress_after
+from codeconvoy.workers.isolation.sandbox.session import Session
 from codeconvoy.workers.llm.prompt_store import EntryKind
-from codeconvoy.workers.sandbox.session import Session
 
 LOOK_SECONDS = 1.0
 """The shortest interval between two inspections of a running agent."""

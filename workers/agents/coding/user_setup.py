@@ -18,7 +18,7 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.workers.agents.coding.configured_accounts import read_settings
 from codeconvoy.workers.agents.coding.presets import Login, Personal
 from codeconvoy.workers.agents.coding.program import AgentProgram
-from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.isolation.sandbox.directory import Directory
 
 MAX_PERSONAL_BYTES = 200 * 1024**2
 _LEFT_OUT = re.compile(

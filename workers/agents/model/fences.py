@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from codeconvoy.workers.agents.contract import Context, Intent
 from codeconvoy.workers.agents.model.delimiters import id_for
 from codeconvoy.workers.agents.prompt_parts import fenced
-from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import charset_of
 from codeconvoy.workers.source_code.text import EMPTY, UNENDED, Text, decode
 

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.agents.model.fences import file_part
+from codeconvoy.workers.agents.model.repo_map.repo_map import MapExcerpt, RepoMap, show
 from codeconvoy.workers.agents.prompt_parts import fenced
 from codeconvoy.workers.agents.validators import writable
-from codeconvoy.workers.projection.protocol import SeenFile
-from codeconvoy.workers.repo_map.repo_map import MapExcerpt, RepoMap, show
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code import tokens
 
 MAX_NAMED = 50

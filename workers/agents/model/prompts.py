@@ -18,6 +18,7 @@ from codeconvoy.workers.agents.model.fences import delimiter_id, diff_part, feed
 from codeconvoy.workers.agents.model.prompt_room import Fitting, map_part, others_part, too_long
 from codeconvoy.workers.agents.model.region_format import how as regions_how
 from codeconvoy.workers.agents.model.region_format import merged_charset, shown
+from codeconvoy.workers.agents.model.repo_map.repo_map import budget
 from codeconvoy.workers.agents.model.rework import Earlier, again_parts, earlier
 from codeconvoy.workers.agents.prompt_parts import (
     DATA_NOTICE,
@@ -31,9 +32,8 @@ from codeconvoy.workers.agents.validators import writable
 from codeconvoy.workers.llm.prompt import Prompt
 from codeconvoy.workers.llm.provider import DEFAULT_MAX_OUTPUT_TOKENS, Message
 from codeconvoy.workers.llm.providers.context_window import context_window
-from codeconvoy.workers.repo_map.repo_map import budget
-from codeconvoy.workers.resolution.regions import PartialMerge, Region
-from codeconvoy.workers.resolution.regions import lines as byte_lines
+from codeconvoy.workers.merge.regions import PartialMerge, Region
+from codeconvoy.workers.merge.regions import lines as byte_lines
 from codeconvoy.workers.source_code import tokens
 from codeconvoy.workers.source_code.charset import Charset
 from codeconvoy.workers.weakening.source_tests import belongs_to_tests

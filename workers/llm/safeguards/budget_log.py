@@ -9,10 +9,10 @@ from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact
 from codeconvoy.schemas.topics import Topics, partition_of
-from codeconvoy.workers.bus.protocol import Bus, Outgoing, Producer
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
-from codeconvoy.workers.projection.protocol import Jobs
-from codeconvoy.workers.projection.stored_fields import LogEnds
+from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Producer
+from codeconvoy.workers.runtime.projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.stored_fields import LogEnds
 
 
 class JobBudgetLog(BudgetLog):

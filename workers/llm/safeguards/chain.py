@@ -28,7 +28,6 @@ from typing_extensions import override
 
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.backoff import sleep_unless
-from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.prompt_store import PromptStore
@@ -74,6 +73,7 @@ from codeconvoy.workers.llm.safeguards.shared_state import (
 )
 from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProvider
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 
 KEEP_SECONDS = 3_600
 """Time for which an unused breaker or rate limiter is kept."""

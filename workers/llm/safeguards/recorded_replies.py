@@ -20,11 +20,11 @@ from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
-from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Call, CallFailed, Failure, Provider, Reply, fingerprint
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
-from codeconvoy.workers.store.scripts import reached
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.store.scripts import reached
 
 TTL_SECONDS = 3_600
 LEASE_SECONDS = 15.0

@@ -15,7 +15,7 @@ from redis.asyncio import Redis
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.store.scripts import reached
+from codeconvoy.workers.runtime.store.scripts import reached
 
 S = TypeVar("S", bound=msgspec.Struct)
 R = TypeVar("R")

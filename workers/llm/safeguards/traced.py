@@ -10,8 +10,8 @@ from opentelemetry.trace import SpanKind
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.bus.tracing import Attributes, Tracing
 from codeconvoy.workers.llm.provider import Call, CallFailed, Provider, Reply, Stop
+from codeconvoy.workers.runtime.bus.tracing import Attributes, Tracing
 
 _PORTS = {"http": 80, "https": 443}
 _FINISH = {

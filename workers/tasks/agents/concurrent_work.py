@@ -13,10 +13,10 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import Change, Records, SeenFile
-from codeconvoy.workers.projection.task_records import task_ids
-from codeconvoy.workers.resolution.file_history import HistoryStep, trace_files
-from codeconvoy.workers.resolution.restoration import ConcurrentWork, Undoing
+from codeconvoy.workers.merge.file_history import HistoryStep, trace_files
+from codeconvoy.workers.merge.restoration import ConcurrentWork, Undoing
+from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 
 BRANCH_TITLE = "The branch has changed since the work began"
 

@@ -18,12 +18,12 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Planned, Result, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, PlanWork, ReviewWork, Task, TestWork
 from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, Plan, Vote
-from codeconvoy.workers.bus.tracing import OFF, Tracing
+from codeconvoy.workers.agents.model.repo_map.mapper import Mapper
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
-from codeconvoy.workers.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.projection.protocol import Change, Workspaces
-from codeconvoy.workers.projection.workspace_fields import file_field
-from codeconvoy.workers.repo_map.mapper import Mapper
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
+from codeconvoy.workers.runtime.projection.workspace_fields import file_field
 from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start, record_rework
 from codeconvoy.workers.tasks.agents.contexts import ContextReader, reviewer_context
 from codeconvoy.workers.tasks.agents.executor import TaskAgent

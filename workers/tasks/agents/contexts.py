@@ -11,7 +11,7 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.tasks import AddTestsWork, Task, TestWork
 from codeconvoy.workers.agents.contract import Context, EarlierWork, Intent, WholeChange
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import Change, Records, SeenFile
+from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile
 from codeconvoy.workers.tasks.held_proposals import HeldChange
 
 

@@ -15,9 +15,9 @@ from codeconvoy.schemas.errors import Refused, Unavailable
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult, Void
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.projection.protocol import Records
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.runtime.projection.protocol import Records
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 STORE_SECONDS = 60.0

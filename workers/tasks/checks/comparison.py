@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.results import Tested
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.tasks.checks.snapshot_commands import output_of
 
 PASSED, FAILED, REGRESSED, NOT_EXECUTED = "passed", "failed", "regressed", "not_executed"

@@ -20,14 +20,14 @@ from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Result, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Task, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
-from codeconvoy.workers.checkouts.checkouts import file_change
-from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.checkouts.update import with_edits
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import Snapshot
-from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.scratch import remove_left_over
+from codeconvoy.workers.isolation.checkouts.checkouts import file_change
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.checkouts.update import with_edits
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.scratch import remove_left_over
+from codeconvoy.workers.runtime.projection.protocol import Snapshot
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.comparison import REGRESSED, cause_in, compare, result_of

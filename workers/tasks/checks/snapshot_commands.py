@@ -11,15 +11,15 @@ from typing import Any, Self
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.excerpts import first_names, last_lines
-from codeconvoy.workers.checkouts.overlay import fill_sandbox
-from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.checkouts.prepared import Prepared
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.sandbox.causes import find_cause, shorten, with_cause
-from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.command_run import CommandOutcome, not_executed, run
-from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS, Limits
-from codeconvoy.workers.sandbox.sandbox import Stdio
+from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.prepared import Prepared
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.causes import find_cause, shorten, with_cause
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome, not_executed, run
+from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
+from codeconvoy.workers.isolation.sandbox.sandbox import Stdio
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 
 OUTPUT_CHARS = 8_000

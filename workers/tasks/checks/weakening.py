@@ -10,9 +10,9 @@ from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.agents.contract import Context
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.checkouts.update import FileChange
 from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.judge import Judgement, judge_files

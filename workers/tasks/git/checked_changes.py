@@ -3,7 +3,7 @@
 import pygit2
 
 from codeconvoy.workers.git.incoming import Lineage, contains, walk
-from codeconvoy.workers.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
 def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed: str | None) -> int | None:

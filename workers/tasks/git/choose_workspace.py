@@ -18,7 +18,7 @@ from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.lifetime import why_discarded, why_over, why_unfit
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, ref_name
-from codeconvoy.workers.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, RefConflict, enter_workspace, open_workspace
 from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote
 from codeconvoy.workers.tasks.git.result_branch import read_branch

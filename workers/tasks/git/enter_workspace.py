@@ -17,7 +17,7 @@ from codeconvoy.workers.git.publish import branch_tip, check_name_free, check_no
 from codeconvoy.workers.git.source import Local, Source, locate
 from codeconvoy.workers.git.trailers import of_commit
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
-from codeconvoy.workers.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git.workspace_access import STILL_MERGING, WorkspaceAccess
 from codeconvoy.workers.tasks.proposal_writer import wait_for

@@ -12,7 +12,7 @@ from codeconvoy.schemas.errors import AccessDenied, AgentError, BadInput, Checke
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.proposals import ProposalPayload
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork, Task
-from codeconvoy.workers.projection.protocol import Jobs
+from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.tasks.git.import_files import import_files
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.publish_pull_request import publish_pull_request

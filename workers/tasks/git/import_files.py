@@ -33,7 +33,7 @@ from codeconvoy.workers.git.selection import (
 from codeconvoy.workers.git.signing import check_signing
 from codeconvoy.workers.git.source import Source, open_source, ref_name
 from codeconvoy.workers.git.trees import Files, files_of, is_utf8
-from codeconvoy.workers.projection.protocol import SeenFile, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.choose_workspace import choose_workspace
 from codeconvoy.workers.tasks.git.enter_for_pull_request import enter_for_pull_request
 from codeconvoy.workers.tasks.git.enter_workspace import Entered, enter_workspace

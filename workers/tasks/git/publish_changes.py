@@ -20,7 +20,7 @@ from codeconvoy.workers.git.pruned import open_base, restore
 from codeconvoy.workers.git.publish import branch_tip, check_branch, check_not_checked_out, move_branch
 from codeconvoy.workers.git.source import Remote, Source, ref_tip
 from codeconvoy.workers.git.trees import entry_at
-from codeconvoy.workers.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.git.checked_changes import awaits_check, commit_of, last_publishable
 from codeconvoy.workers.tasks.git.result_branch import read_branch, take_in_branch
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess

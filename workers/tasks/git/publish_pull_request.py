@@ -15,13 +15,13 @@ from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Published, PullRequestLink
 from codeconvoy.schemas.tasks import PublishWork, Task
-from codeconvoy.workers.forge.description import WorkspaceReport
-from codeconvoy.workers.forge.markdown import has_sections, new_body, updated_body
-from codeconvoy.workers.forge.protocol import Forge, PullRequest, PullRequestState
+from codeconvoy.workers.git.forge.description import WorkspaceReport
+from codeconvoy.workers.git.forge.markdown import has_sections, new_body, updated_body
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState
 from codeconvoy.workers.git.outgoing import fork_point
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.trees import changed_files
-from codeconvoy.workers.projection.protocol import Jobs, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Jobs, WorkspaceView
 from codeconvoy.workers.tasks.git.publish_changes import publish_changes
 from codeconvoy.workers.tasks.git.pull_request_remote import PullRequestRemote, link_of, open_remote
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess

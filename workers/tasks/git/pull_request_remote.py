@@ -8,17 +8,17 @@ from dataclasses import dataclass, replace
 from codeconvoy.schemas.errors import BadInput, CheckedOut
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.results import PullRequestLink
-from codeconvoy.workers.forge.connect import open_forge
-from codeconvoy.workers.forge.hosts import find_host
-from codeconvoy.workers.forge.markdown import marker
-from codeconvoy.workers.forge.protocol import Forge, PullRequest, PullRequestState, RepositoryName
+from codeconvoy.workers.git.forge.connect import open_forge
+from codeconvoy.workers.git.forge.hosts import find_host
+from codeconvoy.workers.git.forge.markdown import marker
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState, RepositoryName
 from codeconvoy.workers.git.incoming import contains
 from codeconvoy.workers.git.outgoing import check_outgoing
 from codeconvoy.workers.git.publish import branch_tip, move_branch
 from codeconvoy.workers.git.remotes import PullRequestTarget, find_target, without_login
 from codeconvoy.workers.git.source import Local, Source
 from codeconvoy.workers.git.transfer import GitServer
-from codeconvoy.workers.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
 

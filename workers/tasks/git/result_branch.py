@@ -17,7 +17,7 @@ from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.publish import branch_tip
 from codeconvoy.workers.git.source import Source, ref_tip
 from codeconvoy.workers.git.trees import changed_files, files_of
-from codeconvoy.workers.projection.protocol import WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess, files_after
 
 _TRIES = 10

@@ -23,9 +23,9 @@ from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.git.incoming import incoming
 from codeconvoy.workers.git.merged import is_merged
 from codeconvoy.workers.git.source import open_source
-from codeconvoy.workers.projection.protocol import SeenFile, WorkspaceView
-from codeconvoy.workers.resolution.sides import Sides
-from codeconvoy.workers.resolution.text_merge import merge_text
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.text_merge import merge_text
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import MERGE_SECONDS, WorkspaceAccess, parts_of
 
 _NAMED = 5

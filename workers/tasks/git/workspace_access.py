@@ -17,7 +17,6 @@ from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.proposals import IN_GIT, MAX_PROPOSAL_BYTES, Edit, ProposalRecord, Proposed, Terms
 from codeconvoy.schemas.results import Worked
-from codeconvoy.workers.bus.tracing import OFF, Tracing
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.contents import fill, is_in_git, read_blob, read_blobs
 from codeconvoy.workers.git.identity_settings import IdentitySettings
@@ -27,7 +26,8 @@ from codeconvoy.workers.git.selection import attribute_files
 from codeconvoy.workers.git.source import Source, fetch_commits
 from codeconvoy.workers.git.trailers import one_line, text_of
 from codeconvoy.workers.git.trees import Files, is_utf8
-from codeconvoy.workers.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 PEOPLE = Terms(strategies=(Strategy.THREE_WAY, Strategy.HUMAN), goal="Take in a commit")

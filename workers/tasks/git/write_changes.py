@@ -13,7 +13,7 @@ from codeconvoy.workers.git.identity import read_identity
 from codeconvoy.workers.git.incoming import Lineage, contains, incoming
 from codeconvoy.workers.git.source import Source
 from codeconvoy.workers.git.trees import files_of, hides_files
-from codeconvoy.workers.projection.protocol import Change, SeenFile
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
 _MAX_NAMED = 50

@@ -22,9 +22,8 @@ from codeconvoy.workers.agents.validators import DROPPED, lost_by_merge
 from codeconvoy.workers.git.attributes import Attributes, names_above
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.llm.usage import total
-from codeconvoy.workers.projection.protocol import Change, Records, SeenFile, Snapshot
-from codeconvoy.workers.resolution.partial_merge import partial_merge
-from codeconvoy.workers.resolution.three_way import (
+from codeconvoy.workers.merge.partial_merge import partial_merge
+from codeconvoy.workers.merge.three_way import (
     Clash,
     MergedFile,
     MergedTree,
@@ -32,7 +31,8 @@ from codeconvoy.workers.resolution.three_way import (
     merge_trees,
     unite,
 )
-from codeconvoy.workers.resolution.validate import objections
+from codeconvoy.workers.merge.validate import objections
+from codeconvoy.workers.runtime.projection.protocol import Change, Records, SeenFile, Snapshot
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.merges.sides import MergeSides, read_sides
 from codeconvoy.workers.tasks.task_handler import Executor

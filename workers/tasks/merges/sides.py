@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import Change, SeenFile, Snapshot
-from codeconvoy.workers.resolution.object_store import Tree
-from codeconvoy.workers.resolution.three_way import needed_contents
+from codeconvoy.workers.merge.object_store import Tree
+from codeconvoy.workers.merge.three_way import needed_contents
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Snapshot
 
 MAX_RENAMES = 200
 """Files that others have added, or deleted, among which a renamed file is looked for by its similarity."""

@@ -47,7 +47,7 @@ from codeconvoy.schemas.tasks import (
     Task,
     TrialWork,
 )
-from codeconvoy.workers.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection import job_fields as job_states
 from tests.support.job_world import JOB, JobWorld, spec
 
 FILES = ("a.py", "b.py")

@@ -11,9 +11,9 @@ import pytest
 
 from codeconvoy.orchestrator.actions import resolve
 from codeconvoy.orchestrator.actions.resolutions import choose, take
-from codeconvoy.orchestrator.cli.commands.conflicts import files_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.ui.cli.commands.conflicts import files_of
 from codeconvoy.orchestrator.views import conflicts
 from codeconvoy.orchestrator.views.conflict_sides import (
     LoadedConflict,
@@ -31,8 +31,8 @@ from codeconvoy.schemas.job_spec import JobSpec, Pipeline
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit
-from codeconvoy.workers.projection.protocol import SeenFile, Snapshot
-from codeconvoy.workers.resolution.object_store import file_entry
+from codeconvoy.workers.merge.object_store import file_entry
+from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot
 from codeconvoy.workers.tasks.merges.sides import MergeSides
 from tests.support.git_repos import commit, repository, tree_of
 from tests.support.memory_fleet import CODEC, MemoryFleet, replacing

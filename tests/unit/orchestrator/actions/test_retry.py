@@ -16,8 +16,8 @@ from codeconvoy.schemas.job_facts import CancelRequested, JobStatus, JobSubmitte
 from codeconvoy.schemas.job_spec import Budget, JobSpec, Pipeline, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.tasks import PublishWork
 from codeconvoy.workers.agents.contract import Vote
-from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.roles.registry import load_roles
+from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.support.git_repos import git, repository, tree_of
 from tests.support.memory_fleet import MemoryFleet, replacing
 

@@ -9,11 +9,11 @@ from typing import cast
 import pytest
 
 from codeconvoy.orchestrator.actions.submit import preview, submit
-from codeconvoy.orchestrator.cli import running
-from codeconvoy.orchestrator.cli.commands.run import submit_job
-from codeconvoy.orchestrator.cli.common import Output
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.ui.cli import running
+from codeconvoy.orchestrator.ui.cli.commands.run import submit_job
+from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, Pipeline

@@ -4,7 +4,7 @@ import asyncio
 
 from codeconvoy.orchestrator.fleet.queues import Queues
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.fakes.broker import MemoryBroker
 from tests.support.fakes.bus import MemoryBus
 

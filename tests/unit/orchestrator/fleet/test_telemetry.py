@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.fleet.logs import TRACED_FORMAT, Discreet
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.telemetry import Traced, exporting, tracing
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.bus.tracing import OFF
+from codeconvoy.workers.runtime.bus.tracing import OFF
 from tests.support.spans import Spans, traceparent
 from tests.support.waits import WAIT_SECONDS
 

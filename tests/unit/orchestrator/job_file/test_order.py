@@ -3,13 +3,13 @@
 import asyncio
 
 from codeconvoy.orchestrator.actions.retry import plan_retry
-from codeconvoy.orchestrator.audit.audit import Sources, audit
-from codeconvoy.orchestrator.audit.report import Check
+from codeconvoy.orchestrator.admin.audit.audit import Sources, audit
+from codeconvoy.orchestrator.admin.audit.report import Check
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.schemas.topics import PRIORITY_HEADER
-from codeconvoy.workers.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.support.git_repos import repository
 from tests.support.job_world import EDITS_ONLY
 from tests.support.memory_fleet import CODEC, MemoryFleet, replacing

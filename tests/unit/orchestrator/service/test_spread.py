@@ -12,8 +12,8 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job_facts import JobFact
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.roles.registry import load_roles
+from codeconvoy.workers.runtime.bus.protocol import Record
 from tests.support.job_world import JOB, JobWorld
 
 CODEC, ROLES = Codec.create(), load_roles()

@@ -20,9 +20,9 @@ from codeconvoy.schemas.job_facts import CancelRequested, JobFact, JobSubmitted,
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.submissions import MAX_CHARS, answer_to
 from codeconvoy.schemas.topics import MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, Topics
-from codeconvoy.workers.bus.limits import key_text
-from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.roles.registry import load_roles
+from codeconvoy.workers.runtime.bus.limits import key_text
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from tests.support.job_world import JOB, JobWorld, spec
 
 CODEC, TOPICS, ROLES = Codec.create(), Topics(), load_roles()

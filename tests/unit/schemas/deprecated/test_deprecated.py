@@ -11,15 +11,15 @@ import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 
 from codeconvoy.orchestrator import merge_command
-from codeconvoy.orchestrator.audit.report import Check, Report
+from codeconvoy.orchestrator.admin.audit.report import Check, Report
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.job_json import parse_json
 from codeconvoy.orchestrator.job_file.job_yaml import parse
 from codeconvoy.schemas.deprecated.modules import MOVED, current_names
 from codeconvoy.schemas.deprecated.state_fields import MOVED_FIELDS
 from codeconvoy.schemas.job import state as job_state
-from codeconvoy.workers.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 
 PLUG_IN = """
 from codeconvoy.workers.roles.role import *

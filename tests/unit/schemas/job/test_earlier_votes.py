@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
-from codeconvoy.orchestrator.cli.terminal.reviews import decision_lines
+from codeconvoy.orchestrator.ui.cli.terminal.reviews import decision_lines
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.earlier_votes import MAX_EARLIER_VOTES

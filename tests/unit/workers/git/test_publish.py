@@ -14,13 +14,13 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import PublishWork
-from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git import source
 from codeconvoy.workers.git.command import raise_if_full
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.publish import check_branch, move_branch
 from codeconvoy.workers.git.source import Remote
 from codeconvoy.workers.git.trailers import MAX_SUBJECT, Trailers, message, parse
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.tasks.git import publish_changes
 from tests.support.git_repos import commit, git, repository, tree_of
 from tests.support.git_world import GitWorld

@@ -11,8 +11,8 @@ from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import EditWork, PublishWork
 from codeconvoy.workers import disk_space
-from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitReached
+from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.tasks import pauses
 from codeconvoy.workers.tasks.run_while import run_while
 from tests.support.scripted_provider import clock, virtually

@@ -33,8 +33,8 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.tasks import CheckWork, EditWork, MergeWork, PublishWork, Task, Work
-from codeconvoy.workers.bus.protocol import Outgoing, Record
 from codeconvoy.workers.llm.provider import CallFailed, Failure
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.task_handler import DELAYED_TRIES, TaskHandler
 from tests.support.fakes.workspaces import JOBS, NAME, PROPOSALS, RESULTS, MemoryWorkspaces

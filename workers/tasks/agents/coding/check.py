@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.results import Tested
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.tasks.checks.comparison import FAILED, REGRESSED, compare, result_of
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, failure_of, failure_of_prepare
 

@@ -29,13 +29,13 @@ from codeconvoy.workers.agents.coding.judgement import failed_check, judge_edits
 from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Edits
-from codeconvoy.workers.checkouts.checkouts import has_landed
-from codeconvoy.workers.checkouts.collecting import Collected
-from codeconvoy.workers.checkouts.own_commits import own_commit_messages
-from codeconvoy.workers.checkouts.update import FileChange
-from codeconvoy.workers.projection.protocol import Change
-from codeconvoy.workers.projection.task_records import task_ids
-from codeconvoy.workers.resolution.markers import has_conflict, original_of
+from codeconvoy.workers.isolation.checkouts.checkouts import has_landed
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.checkouts.own_commits import own_commit_messages
+from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.merge.markers import has_conflict, original_of
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
 from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished, load_draft, storing_draft
 from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork, Reconciled, purpose_of

@@ -16,15 +16,15 @@ from codeconvoy.schemas.results import Overlap, Worked
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.workers.agents.coding.notices import BY_HOOK, notice_message
-from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.checkouts import Checkouts
-from codeconvoy.workers.checkouts.collecting import Collected
-from codeconvoy.workers.checkouts.update import FileChange
-from codeconvoy.workers.projection.protocol import Change
-from codeconvoy.workers.projection.task_records import task_ids
-from codeconvoy.workers.resolution.file_history import FileVersion, HistoryStep
-from codeconvoy.workers.resolution.markers import drop_settled, has_conflict, original_of, take_own_side
-from codeconvoy.workers.resolution.restoration import ConcurrentWork, Undoing
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.merge.file_history import FileVersion, HistoryStep
+from codeconvoy.workers.merge.markers import drop_settled, has_conflict, original_of, take_own_side
+from codeconvoy.workers.merge.restoration import ConcurrentWork, Undoing
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.agents.concurrent_work import (
     BRANCH_TITLE,
     notices_of,

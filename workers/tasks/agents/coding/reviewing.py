@@ -20,9 +20,9 @@ from codeconvoy.workers.agents.coding.run import AgentRun, Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.contract import Vote, WholeChange
 from codeconvoy.workers.agents.prompt_parts import discussion_parts
-from codeconvoy.workers.checkouts.collecting import Collected
-from codeconvoy.workers.checkouts.update import FileChange
-from codeconvoy.workers.sandbox.directory import Directory
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.sandbox.directory import Directory
 from codeconvoy.workers.tasks.agents.coding.runs import AgentRuns
 from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of, result_of_review
 from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks

@@ -19,23 +19,23 @@ from codeconvoy.workers.agents.coding.refusals import Refusals
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.transcript import Transcript
 from codeconvoy.workers.agents.coding.user_setup import UserSetup
-from codeconvoy.workers.checkouts.checkouts import Checkouts
-from codeconvoy.workers.checkouts.overlay import mount_snapshot
-from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.checkouts.prepared import Prepared
-from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.checkouts.checkouts import Checkouts
+from codeconvoy.workers.isolation.checkouts.overlay import mount_snapshot
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.prepared import Prepared
+from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.forwarding import Forwarding
+from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
+from codeconvoy.workers.isolation.sandbox.services import SandboxServices
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
-from codeconvoy.workers.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
-from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.forwarding import Forwarding
-from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
-from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
-from codeconvoy.workers.sandbox.scratch import ScratchDirectory
-from codeconvoy.workers.sandbox.services import SandboxServices
+from codeconvoy.workers.runtime.projection.protocol import Jobs, Records, Workspaces
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner

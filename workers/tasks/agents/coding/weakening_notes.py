@@ -10,7 +10,7 @@ from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.agents.coding.printed_events import Progress
 from codeconvoy.workers.agents.coding.run import AgentRun
-from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.weakening import judge_edits_of, reason_in, with_findings
 

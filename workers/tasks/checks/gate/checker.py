@@ -11,13 +11,13 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.checkouts.update import FileChange, with_edits
-from codeconvoy.workers.sandbox.causes import with_cause
-from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.command_run import CommandOutcome
-from codeconvoy.workers.sandbox.junit import argument_for
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.isolation.sandbox.causes import with_cause
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.sandbox.junit import argument_for
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun

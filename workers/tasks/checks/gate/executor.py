@@ -9,7 +9,7 @@ from typing_extensions import override
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import CheckWork, GateWork, Task
-from codeconvoy.workers.projection.protocol import Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.gate.gate import Gate

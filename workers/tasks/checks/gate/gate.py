@@ -19,11 +19,11 @@ from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, Ga
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.gate import after_check
-from codeconvoy.workers.checkouts.snapshots import Snapshots
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import Records, WorkspaceView
-from codeconvoy.workers.sandbox.causes import NAMED_TESTS, describe_failed, shorten
-from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.sandbox.causes import NAMED_TESTS, describe_failed, shorten
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory

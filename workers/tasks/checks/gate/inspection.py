@@ -15,10 +15,10 @@ from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
-from codeconvoy.workers.checkouts.snapshots import Snapshots, SnapshotTree
-from codeconvoy.workers.checkouts.update import FileChange
-from codeconvoy.workers.sandbox.causes import find_failed_tests
-from codeconvoy.workers.sandbox.junit import JunitReport
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.sandbox.causes import find_failed_tests
+from codeconvoy.workers.isolation.sandbox.junit import JunitReport
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest, with_prefix
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory

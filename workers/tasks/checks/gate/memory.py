@@ -12,7 +12,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.workspace.landing import Changed
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.checks.gate.search import FLAKY_FAILURES, CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, MAX_REASON_CHARS, last_lines, without_colours
 from codeconvoy.schemas.gate_records import CheckBegun, CheckEnded, CheckOutcome, GateRecord
-from codeconvoy.workers.engine.handler import AWAY
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.runtime.engine.handler import AWAY
 from codeconvoy.workers.tasks.checks.gate.checker import Checker, CheckRequest
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun, latest_failures
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 
 from codeconvoy.schemas.gate_records import Basis, CheckOutcome
-from codeconvoy.workers.sandbox.junit import JunitReport
+from codeconvoy.workers.isolation.sandbox.junit import JunitReport
 from codeconvoy.workers.tasks.checks.gate.regressions import Regressions, find_regressions
 
 FAILURES, FLAKY_FAILURES = 2, 4

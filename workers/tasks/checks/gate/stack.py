@@ -18,9 +18,15 @@ from codeconvoy.schemas.gate_records import Basis, Stamp
 from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.landing import Changed, RequiredKeys, fold, required_keys
 from codeconvoy.schemas.workspace.state import QueueEntry, Round, Workspace
-from codeconvoy.workers.projection.contents import contents_of
-from codeconvoy.workers.projection.projector import change_of
-from codeconvoy.workers.projection.protocol import Change, SeenFile, Snapshot, Workspaces, WorkspaceView
+from codeconvoy.workers.runtime.projection.contents import contents_of
+from codeconvoy.workers.runtime.projection.projector import change_of
+from codeconvoy.workers.runtime.projection.protocol import (
+    Change,
+    SeenFile,
+    Snapshot,
+    Workspaces,
+    WorkspaceView,
+)
 
 
 class Stacked(NamedTuple):

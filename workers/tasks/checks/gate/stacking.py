@@ -12,7 +12,7 @@ from codeconvoy.schemas.proposals import MergeTry, ProposalRecord, Proposed
 from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.schemas.workspace.landing import moved_files, needs_merge, required_keys, strategies_of
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.projection.protocol import Records, WorkspaceView
+from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.tasks.checks.gate.stack import Stack, Stacked
 from codeconvoy.workers.tasks.merges.executor import MergeTasks
 

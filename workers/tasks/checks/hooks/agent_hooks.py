@@ -9,11 +9,11 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
-from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.collecting import Collected
-from codeconvoy.workers.checkouts.names import stays_inside
-from codeconvoy.workers.checkouts.shared_secrets import SharedSecrets
-from codeconvoy.workers.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.collecting import Collected
+from codeconvoy.workers.isolation.checkouts.names import stays_inside
+from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner
 
 _PATHS_SHOWN = 3

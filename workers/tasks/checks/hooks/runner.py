@@ -15,13 +15,13 @@ from codeconvoy.schemas.excerpts import last_lines, without_colours
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.checkouts.overlay import fill_sandbox
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.checkouts.update import FileChange
-from codeconvoy.workers.sandbox.causes import find_cause, shorten
-from codeconvoy.workers.sandbox.directory import Directory
-from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
-from codeconvoy.workers.sandbox.services import SandboxServices
+from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.sandbox.causes import find_cause, shorten
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
+from codeconvoy.workers.isolation.sandbox.services import SandboxServices
 from codeconvoy.workers.tasks.checks.hooks.managers import (
     CONFIGURATION,
     FAILED_HOOK,

@@ -22,12 +22,12 @@ import msgspec
 import pygit2
 
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree
-from codeconvoy.workers.sandbox import read_probe
-from codeconvoy.workers.sandbox.command_log import CommandLog
-from codeconvoy.workers.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox import read_probe
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
-from codeconvoy.workers.toolchains.shared_files import MAX_SHARED_BYTES, SETTING, place_files
 
 MAX_CANDIDATES = 100
 _MAX_FOLDER_ENTRIES = 20

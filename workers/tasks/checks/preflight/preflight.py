@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.results import Checked
-from codeconvoy.workers.checkouts.snapshots import SnapshotTree, describe_missing
-from codeconvoy.workers.sandbox.command_run import CommandOutcome
-from codeconvoy.workers.sandbox.launcher.plan import CHECKOUT
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
+from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import (
     declared_packages,

@@ -17,11 +17,11 @@ from codeconvoy.workers.agents.coding.program import paths_of
 from codeconvoy.workers.agents.coding.program_check import check_program
 from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.policy import SandboxPolicy
+from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.toolchains.toolchains import find_toolchains
 from codeconvoy.workers.roles.factory import coding_agent
-from codeconvoy.workers.sandbox.limits import Limits
-from codeconvoy.workers.sandbox.policy import SandboxPolicy
-from codeconvoy.workers.sandbox.sandbox import open_sandbox
-from codeconvoy.workers.toolchains.toolchains import find_toolchains
 from tests.support import contexts
 
 KEYS = {"openai": "k", "anthropic": "k", "gemini": "k"}

@@ -12,8 +12,8 @@ from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.coding.answer_file import AnswerFile
 from codeconvoy.workers.agents.coding.program import program_of
 from codeconvoy.workers.agents.coding.run import AgentRun
-from codeconvoy.workers.sandbox.limits import Limits
-from codeconvoy.workers.sandbox.sandbox import open_sandbox
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.sandbox import open_sandbox
 from tests.support import contexts
 
 COUNT = AnswerFile("count", msgspec.json.Decoder(int).decode)

@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.workers.agents.coding.commit_message import commit_message
-from codeconvoy.workers.checkouts.own_commits import own_commit_messages
+from codeconvoy.workers.isolation.checkouts.own_commits import own_commit_messages
 from tests.support.checkout_world import CheckoutWorld, as_agent, move
 
 

@@ -12,10 +12,10 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.agents.model.prompt_room import MAX_NAMED
 from codeconvoy.workers.agents.model.prompts import MAX_PROMPT_CHARS, build, prompt_limit
+from codeconvoy.workers.agents.model.repo_map.outline import Outliner
+from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, make
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.providers.context_window import context_window
-from codeconvoy.workers.repo_map.outline import Outliner
-from codeconvoy.workers.repo_map.repo_map import RepoMap, make
 from codeconvoy.workers.roles.factory import map_tokens
 from tests.support import contexts
 

@@ -7,7 +7,7 @@ from codeconvoy.schemas.tasks import EditWork, TestWork
 from codeconvoy.workers.agents.contract import Context, EarlierWork, Intent
 from codeconvoy.workers.agents.model.prompts import build, opening
 from codeconvoy.workers.llm.prompt import Prompt
-from codeconvoy.workers.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from tests.support.contexts import context, edit, seen
 
 ROLE = Role("r", RoleKind.EDIT, "", "test")

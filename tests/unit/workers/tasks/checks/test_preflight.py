@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
+from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.project.local_commands import local_commands, local_tree
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight

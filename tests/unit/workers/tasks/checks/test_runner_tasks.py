@@ -8,8 +8,8 @@ import pytest
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Checked, Tested
 from codeconvoy.schemas.tasks import CheckWork, RunWork, Work
-from codeconvoy.workers.checkouts.preparation import Preparations
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.tasks.checks.comparison import cause_in
 from codeconvoy.workers.tasks.checks.executor import RunnerTasks
 from tests.support.git_repos import repository

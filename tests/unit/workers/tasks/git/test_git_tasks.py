@@ -12,7 +12,7 @@ from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.proposals import IN_GIT, MAX_EDITS, MAX_PROPOSAL_BYTES, Proposed, Void
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import ImportWork, PublishWork, RevertWork
-from codeconvoy.workers.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.tasks.git import enter_workspace, import_files, workspace_access
 from codeconvoy.workers.tasks.git.executor import GitTasks
 from tests.support.git_repos import commit, git, repository, tree_of

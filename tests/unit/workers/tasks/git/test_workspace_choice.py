@@ -3,14 +3,14 @@
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.history.history import locate
+from codeconvoy.orchestrator.views.history.history import locate
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.submissions import SubmissionAnswer
 from codeconvoy.schemas.topics import partition_of
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.bus.protocol import TopicPartition
 from codeconvoy.workers.git.lifetime import why_unfit
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from tests.support.daily_jobs import daily_jobs, texts_of
 from tests.support.git_repos import commit, git, repository
 

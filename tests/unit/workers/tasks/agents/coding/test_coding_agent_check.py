@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
-from codeconvoy.workers.checkouts.preparation import Preparations
-from codeconvoy.workers.sandbox.command_run import not_executed
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.sandbox.command_run import not_executed
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands

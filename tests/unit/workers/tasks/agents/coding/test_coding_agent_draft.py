@@ -15,9 +15,9 @@ from codeconvoy.schemas.proposals import Proposed, StoredResult
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.agents.coding.run import MAX_SESSION_BYTES, AgentRun
-from codeconvoy.workers.bus.protocol import Outgoing
-from codeconvoy.workers.projection.draft_parts import join_draft
 from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.tasks.agents.coding import drafts
 from codeconvoy.workers.tasks.agents.coding.editing import EditRound
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter

@@ -6,15 +6,15 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.audit.report import Check, Report
-from codeconvoy.orchestrator.audit.undone import audit_undone
+from codeconvoy.orchestrator.admin.audit.report import Check, Report
+from codeconvoy.orchestrator.admin.audit.undone import audit_undone
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import UNKNOWN_START, Terms
 from codeconvoy.schemas.tasks import EditWork
-from codeconvoy.workers.checkouts.checkout import Checkout
-from codeconvoy.workers.checkouts.update import FileChange
+from codeconvoy.workers.isolation.checkouts.checkout import Checkout
+from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.checks.hooks.agent_hooks import AgentHooks
 from codeconvoy.workers.tasks.checks.hooks.runner import HookResult
 from tests.support.agent_rounds import Agent, follow

@@ -16,8 +16,8 @@ from codeconvoy.schemas.merge_rules import MergeRule
 from codeconvoy.schemas.proposals import Close, ProposalRecord, Proposed, Terms, Void
 from codeconvoy.schemas.results import Checked, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, Task
-from codeconvoy.workers.bus.protocol import Record
 from codeconvoy.workers.detector.events import events_of
+from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from codeconvoy.workers.tasks.checks.gate.stacking import stack_queue

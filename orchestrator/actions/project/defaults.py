@@ -1,0 +1,155 @@
+"""Reads and writes convoy.toml, the defaults of `convoy run GOAL…`.
+
+The file comes with a repository, so it is not trusted: it holds only what any job may ask for.
+"""
+
+import json
+import os
+import shlex
+import tomllib
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+
+from codeconvoy.orchestrator.job_file.job_yaml import as_spec, did_you_mean
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import compile_globs, from_top
+from codeconvoy.schemas.job_spec import MAX_PARALLEL
+from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.isolation.sandbox.service_presets import service_problems
+
+FILE_NAME = "convoy.toml"
+MAX_BYTES = 64 * 1024
+_MEANINGS = {
+    "agent": "The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
+    "prepare": "The command that installs what the project depends on. It has a network.",
+    "check": "The command that the result must pass. It has no network.",
+    "check_report": "The JUnit XML files that the check writes, so that only new failures are blamed.",
+    "recheck": "The command that runs the tests in its arguments, to find the change that broke them.",
+    "budget": "The most dollars that one job may cost; 0 means no limit.",
+    "parallel": f"How many agents work at once, up to {MAX_PARALLEL}.",
+    "protect": "A list of globs, as in a .gitignore, of the files that no agent may change.",
+    "hooks": "Runs on each agent's changed files: pre-commit, husky, lefthook or a command.",
+    "services": "A server that runs beside each agent and each check, in their sandbox.",
+}
+
+
+class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The keys of convoy.toml. Up to `parallel`, each has an option of `convoy run` with the same name."""
+
+    agent: str | tuple[str, ...] = ()
+    prepare: str = ""
+    check: str = ""
+    check_report: str = ""
+    recheck: str = ""
+    budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
+    parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
+    protect: tuple[str, ...] = ()
+    hooks: str = ""
+    services: dict[str, ServiceSpec] = {}
+
+    @property
+    def agents(self) -> tuple[str, ...]:
+        """The roles of the coding agents."""
+        return (self.agent,) if isinstance(self.agent, str) else tuple(self.agent)
+
+    def overridden(self, **options: object) -> "JobDefaults":
+        """Return the defaults with the options of a command line. An absent option is None."""
+        given = {name: value for name, value in options.items() if value is not None}
+        if given.get("check", self.check) != self.check:  # another check does not write this one's report
+            given.setdefault("check_report", "")
+        if given.get("check_report", self.check_report) != self.check_report:
+            given.setdefault("recheck", "")
+        return msgspec.structs.replace(self, **given)
+
+    def moved(self, folder: Path, start: Path) -> "JobDefaults":
+        """Return a folder's defaults for a job that starts elsewhere: the commands change to the folder."""
+        if folder == start:
+            return self
+        way = os.path.relpath(folder, start)
+
+        def moved(**lines: str) -> dict[str, str]:
+            return {name: f"cd {shlex.quote(way)} && {line}" for name, line in lines.items() if line}
+
+        return self.overridden(
+            **moved(prepare=self.prepare, check=self.check, recheck=self.recheck),
+            check_report=self.check_report and os.path.join(way, self.check_report),
+            services={
+                name: msgspec.structs.replace(one, **moved(start=one.start, ready=one.ready))
+                for name, one in self.services.items()
+            },
+        )
+
+
+def find_defaults(here: Path, root: Path) -> tuple[Path | None, JobDefaults]:
+    """Read the nearest convoy.toml between a folder and the top of its repository, if there is one.
+
+    The globs of `protect` count from the file's folder, and are returned as from the top.
+
+    Raises:
+        BadInput: the file is invalid.
+    """
+    for folder in (here, *here.parents):
+        if folder.is_relative_to(root) and os.path.lexists(path := folder / FILE_NAME):
+            defaults, below = read_defaults(path), "/".join(folder.relative_to(root).parts)
+            return path, defaults.overridden(protect=tuple(from_top(one, below) for one in defaults.protect))
+    return None, JobDefaults()
+
+
+def read_defaults(path: Path) -> JobDefaults:
+    """Read a convoy.toml.
+
+    Raises:
+        BadInput: the file can't be read, or has an unknown key or an invalid value.
+    """
+    remedy = "Correct it, or replace it: convoy init --force"
+    try:
+        if not path.is_file() or path.stat().st_size > MAX_BYTES:
+            raise BadInput(str(path), f"it is not a regular file of at most {MAX_BYTES:,} bytes", remedy)
+        values = tomllib.loads(path.read_text(encoding="utf-8-sig"))
+    except (OSError, ValueError, RecursionError) as error:
+        raise BadInput(str(path), f"it can't be read as TOML: {error}", remedy) from error
+    for key, value in values.items():
+        if key not in _MEANINGS:
+            reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"
+            raise BadInput(str(path), reason, did_you_mean(key, _MEANINGS))
+        if key == "services":
+            _check_services(path, value)
+        try:
+            msgspec.convert({key: value}, JobDefaults)
+        except msgspec.ValidationError as error:
+            raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {_MEANINGS[key]}") from error
+        if isinstance(value, str) and "\0" in value:
+            raise BadInput(str(path), f"{key} contains a NUL character", remedy)
+    compile_globs(values.get("protect", ()), f"{path}: protect")
+    return msgspec.convert(values, JobDefaults)
+
+
+def _check_services(path: Path, value: object) -> None:
+    """Check the services as those of a job file, whose errors name the field."""
+    try:
+        for problem in service_problems(as_spec({"repository": ".", "services": value}).services):
+            raise problem
+    except BadInput as bad:
+        raise BadInput(str(path), f"{bad.field}: {bad.reason}", bad.remedy) from bad
+
+
+def render_defaults(defaults: JobDefaults) -> str:
+    """Return the text of a convoy.toml, with a comment on each key."""
+    parts = ['# Defaults of `convoy run "GOAL"`. Options on the command line override them.\n']
+    values = msgspec.to_builtins(defaults)
+    services = values.pop("services", {})
+    parts += (f"# {_MEANINGS[key]}\n{_assignment(key, value)}" for key, value in values.items())
+    for name, service in services.items():
+        variables = service.pop("variables")
+        lines = [_assignment(key, value) for key, value in service.items() if value]
+        lines += (_assignment(f"variables.{key}", value) for key, value in variables.items())
+        parts.append(f"# {_MEANINGS['services']}\n[services.{name}]\n{''.join(lines)}")
+    return "\n".join(parts)
+
+
+def _assignment(key: str, value: object) -> str:
+    # JSON's strings, numbers and arrays are valid TOML, except that TOML escapes DEL too.
+    text = json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+    return f"{key} = {text}\n"

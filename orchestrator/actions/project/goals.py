@@ -1,0 +1,128 @@
+"""Makes a job of goals, from the user's folder, uncommitted changes and the project's defaults."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
+from codeconvoy.orchestrator.actions.project.working_tree import WorkingTree, find_root, start_folder
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.job_file.loading import spec_of_goals
+from codeconvoy.orchestrator.job_file.plans import to_be_planned
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.git.source import Local, locate, open_source, ref_tip
+
+PATHS_SHOWN = 10
+
+Warn = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class StartingPoint:
+    """The fields of a job that follow from where the user is."""
+
+    repository: str
+    ref: str
+    directory: str
+
+    @property
+    def path(self) -> Path:
+        """The start folder in the user's working tree."""
+        return Path(self.repository, self.directory)
+
+
+def find_start(cache: Path, ref: str, warn: Warn, *, include_uncommitted: bool) -> StartingPoint:
+    """Return the repository around the current folder, and warn of what a job there will not see.
+
+    Raises:
+        BadInput: there is no repository with a commit, or the changes can't be included.
+    """
+    here = Path.cwd()
+    root = find_root(here)
+    ref = choose_ref(str(root), ref, cache, warn, include_uncommitted=include_uncommitted)
+    directory = start_folder(open_source(str(root), ref, cache), here.relative_to(root))
+    if root / directory != here:
+        warn(f"Warning: this folder has no committed file. Starting in {root / directory}")
+    return StartingPoint(str(root), ref, directory)
+
+
+def choose_ref(
+    repository: str,
+    ref: str,
+    cache: Path,
+    warn: Warn,
+    *,
+    include_uncommitted: bool,
+    job_file: Path | None = None,
+) -> str:
+    """Return a commit with the uncommitted changes on a ref, or else warn of them and return the ref.
+
+    Raises:
+        BadInput: the changes can't be included.
+    """
+    try:
+        source = open_source(repository, ref, cache) if isinstance(locate(repository), Local) else None
+    except BadInput:
+        if include_uncommitted:
+            raise
+        return ref  # reported with the job's other mistakes, in their usual order
+    if source is None or not source.repo.workdir or ref_tip(source, "HEAD") != source.commit:
+        if include_uncommitted:
+            reason = f"{ref!r} of {repository} is not checked out on this machine"
+            raise BadInput("--include-uncommitted", reason, "Check it out, or leave out the option")
+        return ref
+    root = Path(source.repo.workdir)
+    try:
+        tree = WorkingTree(root)
+        # These files are read from the working tree, so their changes apply in any case.
+        paths = [path for path in tree.changes() if Path(path).name != FILE_NAME and root / path != job_file]
+    except BadInput as bad:
+        if include_uncommitted:
+            raise
+        warn(f"Warning: {bad}")
+        return ref
+    changes = f"uncommitted changes in {counted(len(paths), 'file')}"
+    if paths and include_uncommitted:
+        ref = tree.commit(paths)
+        warn(f"Including {changes} as commit {ref[:12]}: {first_names(paths, PATHS_SHOWN)}")
+    elif paths:
+        warn(f"Warning: {changes} are left out: {first_names(paths, PATHS_SHOWN)}")
+        warn("Commit them, or add --include-uncommitted")
+    return ref
+
+
+def job_of_goals(
+    start: StartingPoint,
+    chosen: JobDefaults,
+    goals: Sequence[str],
+    *,
+    workspace: str = "",
+    plan: bool = False,
+) -> JobSpec:
+    """Return the job that gives each goal an agent or, with `plan`, has the first agent split the goal."""
+    spec = spec_of_goals(
+        Path(start.repository),
+        goals,
+        chosen.agents,
+        check=chosen.check,
+        prepare=chosen.prepare,
+        usd=chosen.budget,
+        workspace=workspace,
+    )
+    if plan:
+        spec = to_be_planned(spec, chosen.agents)
+    return msgspec.structs.replace(
+        spec,
+        ref=start.ref,
+        directory=start.directory,
+        parallel=chosen.parallel,
+        check_report=chosen.check_report,
+        recheck=chosen.recheck,
+        protect=chosen.protect,
+        services=chosen.services,
+        hooks=chosen.hooks,
+    )

@@ -1,0 +1,18 @@
+"""Runs commands without a fleet, in the sandbox that a worker with the same settings would give them."""
+
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, read_commit
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.roles.sandboxes import preparations_of
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+
+
+def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
+    """Read the files that a new workspace at this ref would begin with."""
+    return read_commit(repository, ref, settings.cache, settings.submodule_hosts)
+
+
+def local_commands(settings: Settings, setup: CheckSetup, log: CommandLog) -> SnapshotCommands:
+    """Return the runner of commands. It shares the results of `prepare` with the workers of this machine."""
+    return SnapshotCommands(preparations_of(settings.for_workers()), setup, log)

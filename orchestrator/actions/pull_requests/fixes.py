@@ -1,0 +1,166 @@
+"""Plans the follow-up that fixes feedback, and words the replies from its result.
+
+The follow-up's spec names its feedback. So a command that was interrupted replies later, and pays only once.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.pull_requests.authors import Authors
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, reply_marker
+from codeconvoy.orchestrator.actions.tell import plan_follow_up
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.views.lookup import latest_tasks
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
+from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
+from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.git.forge.markdown import block, inline
+from codeconvoy.workers.git.forge.protocol import CommentKind
+from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
+from codeconvoy.workers.runtime.projection.task_records import task_ids
+
+_SEPARATOR = "\n\n---\n\n"
+_ANSWER_CHARS = 4_000
+_LINE_CHARS = 200
+_CHANGES_NAMED = 10
+_STOPPED = (JobStatus.CANCELLED, JobStatus.BUDGET_EXHAUSTED, JobStatus.TIMED_OUT)
+
+
+@dataclass(frozen=True, slots=True)
+class PullRequestWork:
+    """A workspace with a pull request, and its jobs."""
+
+    view: WorkspaceView
+    link: PullRequestLink
+    jobs: Sequence[JobState]
+    """The workspace's jobs, the oldest first."""
+    changes: Sequence[Change]
+
+    @property
+    def spec(self) -> JobSpec:
+        """The latest job that is no follow-up. A follow-up may have had only the rest of a budget."""
+        specs = [job.spec for job in reversed(self.jobs) if job.spec]
+        return next((spec for spec in specs if not spec.retry.follow_up), specs[0])
+
+    @property
+    def is_pushed(self) -> bool:
+        """Whether the pull request has all that is published."""
+        published = self.view.published
+        return not self.link.problem and published is not None and published.commit == self.link.commit
+
+    def attempt_at(self, item: Feedback) -> tuple[JobState, TaskState] | None:
+        """Return the task that got some feedback, or its last retry; None if no agent has got it."""
+        found = None
+        for job in self.jobs:
+            sent = job.spec.pull_request.feedback if job.spec and job.spec.pull_request else ()
+            task_id = next((one.task_id for one in sent if one.key == item.key), None)
+            # `convoy tell` copies the field to later jobs, which are about something else.
+            if found is None or (job.spec and job.spec.retry.job == found[0].job_id):
+                states = (state for state in job.tasks.values() if task_id in task_ids(state.task))
+                found = next(((job, state) for state in states), found)
+        return found
+
+    def reply_to(self, item: Feedback, job: JobState, state: TaskState) -> str | None:
+        """Return the reply to feedback that a task has worked on; None if its job was stopped."""
+        role, unit = inline(state.task.role, _LINE_CHARS), job.units[state.unit]
+        if unit.stage is not Stage.DONE and job.status in _STOPPED:
+            return None
+        own = [change for change in self.changes if change.task_id == state.task.task_id]
+        published = self.view.published.change if self.view.published else 0
+        if unit.stage is not Stage.DONE:
+            parts = [f"{role} could not finish this:", block(state.reason or unit.reason, _ANSWER_CHARS)]
+        elif own and own[-1].number > published:
+            parts = [f"{role} has made a change that is not pushed:", block(job.reason, _ANSWER_CHARS)]
+        elif own:
+            titles = (f"- {inline(change.summary, _LINE_CHARS)}" for change in own[:_CHANGES_NAMED])
+            parts = [f"{role} has made a change, which is pushed with {self.link.commit}:", "\n".join(titles)]
+        else:
+            parts = [f"{role} has changed nothing."]
+        if answer := TaskView(job, state).answer.strip():
+            parts.append(block(answer, _ANSWER_CHARS))
+        if item.comment is None or item.comment.kind is not CommentKind.LINE:  # the reply is in no thread
+            parts.insert(0, f"On the {inline(item.title, _LINE_CHARS)}:")
+        return "\n\n".join((*parts, reply_marker(item)))
+
+
+async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
+    """Return the workspace of a pull request, by its number or URL; None: that of the latest job with one.
+
+    Raises:
+        BadInput: no job has opened it, or several repositories have that number.
+    """
+    found: dict[str, str] = {}
+    for job in await fleet.jobs().jobs():
+        # `convoy publish` opens pull requests, too, so the workspace is asked.
+        if job.spec is not None and job.change and job.spec.workspace not in found.values():
+            view = await fleet.workspaces().view(job.spec.workspace)
+            link = view.published.pull_request if view and view.published else None
+            if (
+                link
+                and link.number
+                and (wanted is None or wanted.lstrip("#").rstrip("/") in (str(link.number), link.url))
+            ):
+                if wanted is None:
+                    return job.spec.workspace
+                found.setdefault(link.url, job.spec.workspace)
+    if len(found) > 1:
+        raise BadInput("PR", f"several have that number: {', '.join(found)}", "Give its URL")
+    if not found:
+        which = "a pull request" if wanted is None else f"the pull request {wanted!r}"
+        raise BadInput("PR", f"no job of this fleet has opened {which}", "`convoy run --pr` opens one")
+    return next(iter(found.values()))
+
+
+async def read_work(fleet: Fleet, workspace: str) -> PullRequestWork:
+    """Read a workspace that `find_workspace` has returned."""
+    workspaces = fleet.workspaces()
+    await workspaces.catch_up(workspace)
+    view = await workspaces.view(workspace)
+    if view is None or view.published is None or view.published.pull_request is None:
+        raise BadInput("PR", f"workspace {workspace!r} has no pull request any more", "See `convoy jobs`")
+    jobs = [
+        job for job in reversed(await fleet.jobs().jobs()) if job.spec and job.spec.workspace == workspace
+    ]
+    return PullRequestWork(view, view.published.pull_request, jobs, await workspaces.changes(workspace))
+
+
+async def plan_fix(
+    fleet: Fleet, log: LogReader, work: PullRequestWork, items: Sequence[Feedback], by: str, usd: float | None
+) -> JobSpec:
+    """Return the follow-up in which each agent gets its feedback. What exceeds one message is left for later.
+
+    Raises:
+        BadInput: no agent of the workspace can take a message.
+    """
+    latest = latest_tasks(work.jobs)
+    editors = {task_id for task_id, (_, state) in latest.items() if kind_of(state.task.work).takes_messages}
+    changes = [change for change in work.changes if change.task_id in editors]
+    if not changes:
+        raise BadInput("PR", "no agent has written any of its changes", "Give a goal: convoy run --pr")
+    authors = Authors(fleet, log, work.view, changes)
+    texts: dict[str, str] = {}
+    sent = []
+    for item in items:
+        task_id = latest[await authors.task_for(item)][1].task.task_id
+        joined = _SEPARATOR.join(filter(None, (texts.get(task_id), _as_message(item.text))))
+        if len(joined.encode()) <= MAX_MESSAGE_BYTES:
+            texts[task_id] = joined
+            sent.append(SentFeedback(key=item.key, task_id=task_id))
+    spec, wanted = plan_follow_up(await fleet.jobs().jobs(), texts, by, usd), work.link.settings
+    return replace(spec, workspace=work.view.name, pull_request=replace(wanted, feedback=tuple(sent)))
+
+
+def _as_message(text: str) -> str:
+    """Cut a text to the size of one message, and say so."""
+    raw, cut = text.replace("\0", "").encode(errors="replace"), "\n[The rest is left out.]"
+    if len(raw) <= MAX_MESSAGE_BYTES:
+        return raw.decode()
+    return raw[: MAX_MESSAGE_BYTES - len(cut)].decode(errors="ignore") + cut

@@ -1,0 +1,27 @@
+"""Decides whose words on a forge may start paid work."""
+
+from collections.abc import Iterable
+from typing import Self
+
+from codeconvoy.workers.git.forge.protocol import Forge
+
+
+class TrustedUsers:
+    """The users with write access, the token's own user, and those that the command names."""
+
+    def __init__(self, forge: Forge, own_login: str, named: Iterable[str]) -> None:
+        self._forge, self.own_login = forge, own_login
+        self._known: dict[str, bool | None] = {one.lower(): True for one in (own_login, *named) if one}
+
+    @classmethod
+    async def of(cls, forge: Forge, named: Iterable[str]) -> Self:
+        """Ask the forge whose token it is."""
+        return cls(forge, await forge.own_login(), named)
+
+    async def doubt_about(self, login: str) -> str:
+        """Return why a user is not trusted; empty if the user is."""
+        if login.lower() not in self._known:
+            self._known[login.lower()] = await self._forge.can_write(login)
+        if (can_write := self._known[login.lower()]) is None:
+            return f"the token may not see whether {login} has write access"
+        return "" if can_write else f"{login or 'a deleted user'} has no write access"

@@ -1,0 +1,149 @@
+"""Compares the branch of a workspace with its changes: one commit for each, in order, with its files."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import pygit2
+
+from codeconvoy.orchestrator.admin.audit.report import Check, Report
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.results import Published
+from codeconvoy.workers.git.attributes import Attributes
+from codeconvoy.workers.git.contents import changed_since, read_contents
+from codeconvoy.workers.git.incoming import Lineage, contains, walk
+from codeconvoy.workers.git.merged import is_merged
+from codeconvoy.workers.git.publish import branch_tip
+from codeconvoy.workers.git.selection import attribute_files
+from codeconvoy.workers.git.source import Source, open_source
+from codeconvoy.workers.git.trees import files_of, is_utf8
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces, WorkspaceView
+from codeconvoy.workers.tasks.git.workspace_access import files_after
+
+
+async def audit_commits(
+    report: Report, workspaces: Workspaces, name: str, changes: Sequence[Change], cache: Path
+) -> None:
+    """Compare what a workspace has published with its changes up to there.
+
+    The branch of a workspace that a later one has replaced is its user's to delete or rewrite.
+    """
+    view = await workspaces.view(name)
+    if view is None or view.published is None or not view.published.change:
+        return
+    published = view.published
+    lineage = Lineage(name, view.base.commit, changes, published)
+    others = [await workspaces.view(other) for other in await workspaces.names()]
+    is_replaced = any(other is not None and other.base.follows == name for other in others)
+    try:
+        if is_replaced and not await asyncio.to_thread(_is_on_branch, view.base.repository, published, cache):
+            return
+        source = await asyncio.to_thread(open_source, view.base.repository, view.base.commit, cache)
+        numbers = await asyncio.to_thread(_commits, report, source, lineage, published.commit)
+        tip = await asyncio.to_thread(branch_tip, source, published.branch)
+        is_there = tip is not None and contains(source.repo, tip, published.commit)
+        if not is_there and not await asyncio.to_thread(_is_kept, view, lineage, published, cache):
+            what = (
+                f"branch {published.branch!a} does not contain {published.commit[:12]}, which was published"
+            )
+            report.add(Check.LOST, name, what)
+        report.commits += len(numbers)
+        for number in sorted(set(range(published.rewritten + 1, published.change + 1)) - set(numbers)):
+            taken = changes[number - 1].commit if number <= len(changes) else ""
+            if taken and contains(source.repo, published.commit, taken):
+                continue  # a person's rewrite of the branch is its own commit
+            report.add(Check.LOST, name, f"change {number} has no commit on {published.branch!a}")
+        differing = await _differing(workspaces, view, source, changes[: published.change], cache)
+    except (BadInput, Unavailable, pygit2.GitError, KeyError, ValueError) as error:
+        report.add(
+            Check.LOST, name, f"{published.branch!a} at {published.commit[:12]} can't be read: {error}"
+        )
+        return
+    for path in differing:
+        what = f"{published.commit[:12]} does not hold it as change {published.change} left it"
+        report.add(Check.LOST, f"{name}:{path}", what)
+
+
+def _is_on_branch(repository: str, published: Published, cache: Path) -> bool:
+    source = _open_ref(repository, f"refs/heads/{published.branch}", cache)
+    return source is not None and contains(source.repo, source.commit, published.commit)
+
+
+def _is_kept(view: WorkspaceView, lineage: Lineage, published: Published, cache: Path) -> bool:
+    """Return whether people have merged, squashed, amended or rebased the published work."""
+    # A feature branch may itself have been merged and deleted, so HEAD counts, too.
+    for ref in (f"refs/heads/{published.branch}", view.base.ref, "HEAD"):
+        if (source := _open_ref(view.base.repository, ref, cache)) is not None:
+            _, held = lineage.newest_in(source.repo, source.commit)
+            tasks = {one.task_id for one in lineage.changes[held : published.change] if not one.commit}
+            if is_merged(source.repo, published.commit, source.commit, tasks):
+                return True
+    return False
+
+
+def _open_ref(repository: str, ref: str, cache: Path) -> Source | None:
+    try:
+        return open_source(repository, ref, cache)
+    except BadInput as bad:
+        if bad.field != "ref":
+            raise
+        return None
+
+
+def _commits(report: Report, source: Source, lineage: Lineage, tip: str) -> Sequence[int]:
+    """Return the changes that have a commit, as the branch has them."""
+    numbers: list[int] = []
+    for commit in reversed(list(walk(source.repo, tip, [lineage.base]))):
+        number = lineage.number_of(commit)
+        if number is None or (numbers and number == numbers[-1] and len(commit.parents) > 1):
+            continue  # a commit of people, or the one that joins it
+        if number in numbers[-1:]:
+            report.add(Check.DOUBLED, lineage.workspace, f"change {number} has two commits")
+        elif numbers and number < numbers[-1]:
+            what = f"the commit of change {number} comes after that of {numbers[-1]}"
+            report.add(Check.ORDER, lineage.workspace, what)
+        numbers.append(number)
+    return numbers
+
+
+async def _differing(
+    workspaces: Workspaces, view: WorkspaceView, source: Source, changes: Sequence[Change], cache: Path
+) -> Sequence[str]:
+    """Return the files that the published commit holds otherwise than the workspace did."""
+    assert view.published is not None, "checked by the caller"
+    base = await asyncio.to_thread(files_of, source.repo, view.base.commit)
+    there = await asyncio.to_thread(files_of, source.repo, view.published.commit)
+    expected = files_after(base, changes)
+    paths = [path for path in {*there, *expected} if is_utf8(path) and there.get(path) != expected.get(path)]
+    if not paths:
+        return ()
+    touched = changed_since({}, changes)
+    rules = [file for path in attribute_files(expected) if (file := touched.get(path) or _in_git(path, base))]
+    wanted = [touched[path] for path in paths if path in touched]
+    read = await read_contents(workspaces, view.name, [*rules, *wanted], view.base, cache)
+    contents = {file.path: file.content for file in read if file.content is not None}
+    given = {file.path: contents[file.path] for file in rules if file.path in contents}
+    with Attributes(given) as attributes:
+        return sorted(path for path in paths if not _is_stored(path, there, expected, contents, attributes))
+
+
+def _in_git(path: str, base: Mapping[str, Entry]) -> SeenFile:
+    return SeenFile(path, base.get(path))
+
+
+def _is_stored(
+    path: str,
+    there: Mapping[str, Entry],
+    expected: Mapping[str, Entry],
+    contents: Mapping[str, bytes],
+    attributes: Attributes,
+) -> bool:
+    """Return whether a commit holds a file as git stores it: with the line ends that `.gitattributes` ask
+    for."""
+    held, wanted, content = there.get(path), expected.get(path), contents.get(path)
+    if held is None or wanted is None or content is None or held.mode is not wanted.mode:
+        return False
+    is_text = held.mode in (Mode.FILE, Mode.EXECUTABLE)
+    return is_text and held.blob == blob_id(attributes.stored(path, content, lambda: b""))

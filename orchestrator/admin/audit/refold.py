@@ -1,0 +1,102 @@
+"""Folds a partition of a log again, as the fold engines do: for audits and rebuilds."""
+
+import uuid
+from collections.abc import Callable, Sequence
+from typing import Generic, TypeVar
+
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.schemas.errors import Unavailable, Undecodable
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted
+from codeconvoy.workers.runtime.engine.state_cache import StateCache
+from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore, Write
+from codeconvoy.workers.runtime.store.reads import in_parts
+
+BATCH = 500
+STATES, STATE_BYTES = 4_000, 2**28
+"""States kept in memory, and about how many bytes of them."""
+
+S = TypeVar("S")
+
+Heard = Callable[[Record, Sequence[Outgoing]], None]
+"""Called with each record and the outputs that follow from it."""
+
+
+def ignore_outputs(record: Record, outputs: Sequence[Outgoing]) -> None:
+    """Drop the outputs."""
+
+
+class Refold(Generic[S]):
+    """The fold of one partition, from its first record on, into a store of its own."""
+
+    def __init__(
+        self,
+        log: LogReader,
+        consumer: FoldConsumer[S],
+        partition: int,
+        store: StateStore,
+        heard: Heard = ignore_outputs,
+    ) -> None:
+        """`store` must be empty for this partition, and have no other writer."""
+        self.position = 0
+        """The next offset to fold."""
+        self._log, self._consumer, self._store, self._heard = log, consumer, store, heard
+        self._at = TopicPartition(consumer.topic, partition)
+        self._owner = f"refold/{uuid.uuid4().hex[:12]}"
+        self._states = StateCache[S](STATES, STATE_BYTES, consumer.weigh)
+
+    async def up_to(self, end: int) -> None:
+        """Fold all records below this offset.
+
+        Raises:
+            Unavailable: the log can't be read, or holds a record of an unknown schema.
+        """
+        if self.position == 0:
+            await self._store.take(self._at.partition, self._owner)
+        batch: list[Record] = []
+        async for record in self._log.records(self._at, self.position, end):
+            batch.append(record)
+            if len(batch) == BATCH:
+                await self._fold(batch, record.offset + 1)
+                batch = []
+        await self._fold(batch, max(end, self.position))
+
+    async def _fold(self, batch: Sequence[Record], offset: int) -> None:
+        number = self._at.partition
+        await self._load(batch)
+        after: dict[str, S] = {}
+        for record in batch:
+            before = after[record.key] if record.key in after else self._states[number, record.key]
+            try:
+                after[record.key], outputs = self._consumer.step(before, record, 0)
+            except Undecodable as undecodable:
+                await self._check_passed(record, undecodable)
+            else:
+                self._heard(record, outputs)
+        changes: dict[str, bytes | None] = {LIVE: b"1"}
+        for key, state in after.items():
+            changes.update(self._consumer.dump(key, self._states[number, key], state))
+        await self._store.commit(self._owner, [Write(number, self.position, offset, changes)])
+        self.position = offset
+        for key, state in after.items():
+            self._states[number, key] = state
+        self._states.shrink()
+
+    async def _load(self, batch: Sequence[Record]) -> None:
+        """Have in memory what these records need."""
+        number = self._at.partition
+        records: dict[str, list[Record]] = {}
+        for record in batch:
+            records.setdefault(record.key, []).append(record)
+        wanted = {key: Wanted(self._states.get((number, key)), some) for key, some in records.items()}
+        for key, state in (await self._consumer.load(wanted, in_parts(self._read))).items():
+            self._states[number, key] = state
+
+    async def _read(self, fields: Sequence[str]) -> Sequence[bytes | None]:
+        return (await self._store.load(self._at.partition, fields)).fields
+
+    async def _check_passed(self, record: Record, undecodable: Undecodable) -> None:
+        """Check that the fold engines skip this record, too."""
+        if not undecodable.is_garbage and not await self._log.is_skipped(record):
+            remedy = "Upgrade codeconvoy, or skip it everywhere with `convoy dlq skip`"
+            raise Unavailable(f"{record.topic}/{record.partition}/{record.offset}", str(undecodable), remedy)

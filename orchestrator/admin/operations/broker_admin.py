@@ -1,0 +1,160 @@
+"""Lists and deletes groups and topics of a Kafka broker, for operators."""
+
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from typing import Any, TypeVar
+
+from confluent_kafka import KafkaError, KafkaException, TopicCollection
+from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.runtime.bus.kafka.client import DENIED, admin_settings, persist
+
+T = TypeVar("T")
+
+SECONDS = 10.0
+Describe = Callable[[AdminClient], Mapping[str, "Future[Any]"]]
+
+
+class BrokerAdmin:
+    """An admin client. All calls block, for little longer than its `seconds`."""
+
+    def __init__(self, settings: Mapping[str, str], seconds: float = SECONDS) -> None:
+        """`settings` are those of `KafkaBus`."""
+        self._settings, self._seconds = admin_settings(settings), seconds
+
+    def _ask(self, question: Callable[[AdminClient], T]) -> T:
+        """Ask the broker, again after a retriable error, each time with a new client that is connected.
+
+        A question about a group that is asked of a client that is just connecting may be lost; and once one
+        was not answered in time, its client aborts the whole process when the group's coordinator can be
+        reached (librdkafka 2.16.1, its issue 4605).
+        """
+
+        def attempt() -> T:
+            client = AdminClient(self._settings)
+            client.list_topics(timeout=self._seconds)
+            return question(client)
+
+        try:
+            return persist(attempt, self._seconds)
+        except (KafkaException, TimeoutError) as error:
+            raise _unavailable(error) from error
+
+    def members(self, groups: Sequence[str]) -> Mapping[str, int]:
+        """Return how many processes are in each of the groups.
+
+        Raises:
+            Unavailable: the broker does not answer, or does not support this (the embedded one).
+        """
+
+        def ask(client: AdminClient) -> Mapping[str, int]:
+            futures = client.describe_consumer_groups(list(groups), request_timeout=self._seconds)
+            return {group: len(self._result(future).members) for group, future in futures.items()}
+
+        return self._ask(ask)
+
+    def allowed_on_topics(self, topics: Sequence[str]) -> Mapping[str, frozenset[str]]:
+        """Return the operations, by Kafka's upper-case names, that this user may perform on each existing
+        topic. A hidden topic has none.
+
+        Raises:
+            Unavailable: the broker does not answer.
+        """
+        named = TopicCollection(list(topics))
+        return self._allowed(lambda client: client.describe_topics(named, **self._with_operations))
+
+    def allowed_on_groups(self, groups: Sequence[str]) -> Mapping[str, frozenset[str]]:
+        """Return the operations that this user may perform on each consumer group, even if it does not exist
+        yet."""
+        named = list(groups)
+        return self._allowed(lambda client: client.describe_consumer_groups(named, **self._with_operations))
+
+    @property
+    def _with_operations(self) -> dict[str, Any]:
+        return {"include_authorized_operations": True, "request_timeout": self._seconds}
+
+    def _allowed(self, describe: Describe) -> Mapping[str, frozenset[str]]:
+        def ask(client: AdminClient) -> Mapping[str, frozenset[str]]:
+            found = {}
+            for name, future in describe(client).items():
+                try:
+                    operations = self._result(future).authorized_operations or ()
+                except KafkaException as error:
+                    if (code := error.args[0].code()) == KafkaError.UNKNOWN_TOPIC_OR_PART:
+                        continue
+                    if code not in DENIED:
+                        raise
+                    operations = ()
+                found[name] = frozenset(operation.name for operation in operations)
+            return found
+
+        return self._ask(ask)
+
+    def settings(self, topics: Sequence[str]) -> Mapping[str, Mapping[str, str]]:
+        """Return the settings of topics, without those that this user may not read.
+
+        Raises:
+            Unavailable: the broker does not answer.
+        """
+
+        def ask(client: AdminClient) -> Mapping[str, Mapping[str, str]]:
+            asked = [ConfigResource(ConfigResource.Type.TOPIC, name) for name in topics]
+            return {
+                resource.name: {name: str(entry.value) for name, entry in entries.items()}
+                for resource, future in client.describe_configs(asked, request_timeout=self._seconds).items()
+                if (entries := self._result(future, *DENIED)) is not None
+            }
+
+        return self._ask(ask) if topics else {}
+
+    def topics(self, prefix: str) -> Sequence[str]:
+        """Return the topics with this prefix, sorted.
+
+        Raises:
+            Unavailable: the broker does not answer.
+        """
+        names = self._ask(lambda client: client.list_topics(timeout=self._seconds).topics)
+        return sorted(name for name in names if name.startswith(prefix))
+
+    def groups(self, prefix: str) -> Sequence[str]:
+        """Return the consumer groups with this prefix, sorted.
+
+        Raises:
+            Unavailable: the broker does not answer.
+        """
+        found = self._ask(
+            lambda client: self._result(client.list_consumer_groups(request_timeout=self._seconds))
+        )
+        return sorted(group.group_id for group in found.valid if group.group_id.startswith(prefix))
+
+    def delete(self, topics: Sequence[str], groups: Sequence[str]) -> None:
+        """Delete topics and groups; missing ones count as deleted. Those that were deleted before one
+        failed stay deleted.
+
+        Raises:
+            Unavailable: the broker does not answer, or refuses.
+        """
+        self._ask(lambda client: self._delete(client, topics, groups))
+
+    def _delete(self, client: AdminClient, topics: Sequence[str], groups: Sequence[str]) -> None:
+        if topics:
+            for future in client.delete_topics(list(topics), request_timeout=self._seconds).values():
+                self._result(future, KafkaError.UNKNOWN_TOPIC_OR_PART)
+        if groups:
+            for future in client.delete_consumer_groups(list(groups), request_timeout=self._seconds).values():
+                self._result(future, KafkaError.GROUP_ID_NOT_FOUND)
+
+    def _result(self, future: "Future[Any]", *ignored: int) -> Any:
+        """Return the broker's answer; None if it is an error with one of the `ignored` codes."""
+        try:
+            return future.result(self._seconds + 5)
+        except KafkaException as error:
+            if error.args[0].code() in ignored:
+                return None
+            raise
+
+
+def _unavailable(error: Exception) -> Unavailable:
+    reason = error.args[0].str() if isinstance(error, KafkaException) else "it does not answer"
+    return Unavailable("Kafka", reason, "Check that the broker runs, and that this user may do this")

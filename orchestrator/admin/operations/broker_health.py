@@ -1,0 +1,224 @@
+"""Finds what keeps a Kafka from serving a fleet: by using a topic, and by asking for this user's rights."""
+
+import asyncio
+import os
+import uuid
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+
+from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
+from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, bad, good
+from codeconvoy.orchestrator.admin.operations.rights import (
+    OPERATOR,
+    Operation,
+    Pattern,
+    Resource,
+    Right,
+    check_processes,
+    rights_by_process,
+)
+from codeconvoy.orchestrator.fleet.connection import Connection, kafka_settings, roles_of
+from codeconvoy.orchestrator.fleet.fleet import wrong_partitions
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.schemas.job.state import SERVICE_ROLES
+from codeconvoy.schemas.topics import MAX_LARGE_RECORD_BYTES, OPTIONAL_SETTINGS, Topics
+from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, TopicPartition
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+
+READ_SECONDS = 10.0
+_CERTIFICATES = {"ssl.certificate.location", "ssl.certificate.pem", "ssl.keystore.location"}
+"""Options of which one names the client's certificate."""
+SHOWN = 4
+"""Names in one finding; the others are counted."""
+Allowed = Mapping[tuple[Resource, str], frozenset[str]]
+"""The operations that this user may perform on each topic and group."""
+
+
+async def look_at_broker(
+    settings: Settings, connection: Connection, processes: Sequence[str]
+) -> AsyncIterator[Finding]:
+    """Yield the findings about the broker.
+
+    Args:
+        settings: of the fleet.
+        connection: where the broker is.
+        processes: those that this user is to run; none: any.
+
+    Raises:
+        BadInput: there is no such process.
+    """
+    topics = Topics(connection.prefix, connection.partitions)
+    try:
+        needed = rights_by_process(topics, roles_of(settings))
+    except BadInput:
+        needed = rights_by_process(topics, {})  # what is wrong with the roles is a finding of its own
+    client = kafka_settings(settings, connection.kafka)
+    wanted = tuple(item.name for item in topics.settings(SERVICE_ROLES))
+    async with _open_bus(client, embedded=connection.embedded) as bus:
+        try:
+            counts = await bus.partition_counts(wanted)
+        except ConvoyError as error:
+            yield bad("broker", error)
+            return
+        kind = ", the embedded one" if connection.embedded else ""
+        yield good("broker", f"{connection.kafka} answers{kind}")
+        if connection.embedded:
+            yield _topics(topics, wanted, counts)
+            yield Finding(
+                "processes", Grade.NOTE, "the embedded broker does not list its clients", "See `convoy up`"
+            )
+            return
+        admin, user = BrokerAdmin(client), user_of(client)
+        try:
+            allowed = await asyncio.to_thread(_allowed, admin, needed)
+            if not any((Resource.TOPIC, name) in allowed for name in set(wanted) - counts.keys()):
+                yield _topics(topics, wanted, counts)  # else some are hidden, which is about rights
+            yield await _try_topic(bus, admin, topics, allowed)
+            yield _rights(needed, allowed, processes, user)
+            if (wrong := await asyncio.to_thread(_settings, admin, topics, tuple(counts))) is not None:
+                yield wrong
+        except Unavailable as error:
+            yield bad("rights", error)
+    yield await asyncio.to_thread(_processes, admin, topics)
+
+
+@asynccontextmanager
+async def _open_bus(client: Mapping[str, str], *, embedded: bool) -> AsyncIterator[KafkaBus]:
+    bus = KafkaBus(client, embedded=embedded)
+    try:
+        yield bus
+    finally:
+        await bus.close()
+
+
+def user_of(client: Mapping[str, str]) -> str:
+    """Return the principal of these settings, as far as they name it."""
+    protocol = str(client.get("security.protocol", "plaintext")).lower()
+    is_anonymous = protocol == "plaintext" or (protocol == "ssl" and not _CERTIFICATES & client.keys())
+    return f"User:{client.get('sasl.username', 'ANONYMOUS' if is_anonymous else 'NAME')}"
+
+
+def _topics(topics: Topics, wanted: tuple[str, ...], counts: Mapping[str, int]) -> Finding:
+    if (wrong := wrong_partitions(topics, counts)) is not None:
+        return bad("topics", wrong)
+    if missing := [name for name in wanted if name not in counts]:
+        remedy = "`convoy orchestrator` creates them when it starts"
+        return Finding("topics", Grade.NOTE, f"missing: {_some(missing)}", remedy)
+    return good("topics", f"all exist, with {topics.partitions} partitions each")
+
+
+def _allowed(admin: BrokerAdmin, needed: Mapping[str, Sequence[Right]]) -> Allowed:
+    rights = [right for rights in needed.values() for right in rights]
+    named = {
+        resource: sorted({r.name for r in rights if r.resource is resource and r.pattern is Pattern.LITERAL})
+        for resource in Resource
+    }
+    on_topics = admin.allowed_on_topics(named[Resource.TOPIC])
+    on_groups = admin.allowed_on_groups(named[Resource.GROUP])
+    return {(Resource.TOPIC, name): found for name, found in on_topics.items()} | {
+        (Resource.GROUP, name): found for name, found in on_groups.items()
+    }
+
+
+def missing_rights(rights: Sequence[Right], allowed: Allowed) -> Sequence[Right]:
+    """Return the rights that this user lacks. A prefix covers all known resources below it."""
+
+    def has(right: Right) -> bool:
+        return all(
+            right.operation.name in operations
+            for (resource, name), operations in allowed.items()
+            if resource is right.resource
+            and (name == right.name or (right.pattern is Pattern.PREFIXED and name.startswith(right.name)))
+        )
+
+    return [right for right in rights if not has(right)]
+
+
+def _rights(
+    needed: Mapping[str, Sequence[Right]], allowed: Allowed, processes: Sequence[str], user: str
+) -> Finding:
+    check_processes(processes, needed)
+    missing = {name: missing_rights(needed[name], allowed) for name in processes or needed}
+    lacking = [name for name, rights in missing.items() if rights]
+    if not lacking:
+        return good("rights", f"{user} may do what {_some(processes) or 'every process'} needs")
+    rights = dict.fromkeys(right for name in lacking for right in missing[name])
+    shown = _some([f"{right.operation} {right.resource} {right.name}" for right in rights])
+    remedy = f"convoy acl {' '.join((*processes, '--principal', user))} | sh"
+    if not processes and not missing[OPERATOR]:
+        says = f"{user} may run commands, but not processes, which also need: {shown}"
+        return Finding("rights", Grade.NOTE, says, f"If it is to run them: {remedy}")
+    says = f"{user} may not: {shown}; needed by {_some(lacking)}"
+    return Finding("rights", Grade.BAD, says, f"{remedy}, and remove ACLs that deny it")
+
+
+async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed: Allowed) -> Finding:
+    """Create a topic with the settings of `proposals`, write the largest record, read it."""
+    known = [operations for (resource, _), operations in allowed.items() if resource is Resource.TOPIC]
+    if known and not all({Operation.CREATE.name, Operation.DELETE.name} <= one for one in known):
+        return good("trial", "left out: this user may not create and delete topics")
+    name = f"{topics.prefix}.doctor.{uuid.uuid4().hex[:8]}"
+    config = next(item.config for item in topics.settings(()) if item.name == topics.proposals)
+    value = os.urandom(MAX_LARGE_RECORD_BYTES)
+    try:
+        await bus.create_topics({name: config}, 1)
+        try:
+            await bus.producer("doctor").write([Outgoing(name, "", value)])
+            found = await bus.reader().read(TopicPartition(name, 0), 0, 1, READ_SECONDS)
+            if [record.value for record in found] != [value]:
+                raise Unavailable("Kafka", f"{name} does not return what was written", "See its log")
+        finally:
+            with suppress(Unavailable):
+                await asyncio.to_thread(admin.delete, [name], [])
+    except ConvoyError as error:
+        return bad("trial", error)
+    return good("trial", f"created a topic, wrote and read a record of {len(value) / 2**20:.1f} MiB")
+
+
+def _settings(admin: BrokerAdmin, topics: Topics, existing: Sequence[str]) -> Finding | None:
+    """Return the worst difference between the settings that topics have and those that the fleet would give
+    them."""
+    wanted = {item.name: item.config for item in topics.settings(SERVICE_ROLES) if item.name in existing}
+    note = None
+    for name, found in admin.settings(list(wanted)).items():
+        wrong = {key: value for key, value in wanted[name].items() if found.get(key, value) != value}
+        if wrong:
+            says = f"{name} has {', '.join(f'{key}={found[key]}' for key in wrong)}"
+            change = ",".join(f"{key}={value}" for key, value in wrong.items())
+            remedy = (
+                'kafka-configs.sh --bootstrap-server "$CONVOY_KAFKA" --alter '
+                f"--topic {name} --add-config {change}"
+            )
+            if not wrong.keys() <= OPTIONAL_SETTINGS:
+                return Finding("topic settings", Grade.BAD, says, remedy)
+            says += ", so the broker's size limit applies to compressed records only"
+            note = Finding("topic settings", Grade.NOTE, says, f"If the broker allows it: {remedy}")
+    return note
+
+
+def _processes(admin: BrokerAdmin, topics: Topics) -> Finding:
+    names = {
+        "orchestrator": "orchestrator",
+        **dict.fromkeys((WORKSPACES, RESULTS, JOBS), "projector"),
+        DETECTOR: "detector",
+        **{f"worker.{role}": f"worker {role}" for role in SERVICE_ROLES},
+    }
+    try:
+        found = admin.members([topics.group(name) for name in names])
+    except Unavailable as error:
+        return Finding("processes", Grade.NOTE, error.reason, error.remedy)
+    absent = sorted({shown for name, shown in names.items() if not found[topics.group(name)]})
+    if absent:
+        remedy = f"Start them: {', '.join(f'`convoy {name}`' for name in absent)}, or `convoy up`"
+        return Finding("processes", Grade.NOTE, f"not running: {', '.join(absent)}", remedy)
+    return good("processes", "orchestrator, projector, detector and the workers git, merge and runner run")
+
+
+def _some(names: Sequence[str]) -> str:
+    """Return the first of the names, and how many more there are."""
+    more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
+    return ", ".join(names[:SHOWN]) + more

@@ -1,0 +1,164 @@
+"""Finds what keeps a fleet from working here: broker, Redis, roles, programs and settings.
+
+Every finding that is not good has a remedy. Keys are never shown, only whether they are there.
+"""
+
+import asyncio
+import os
+import shutil
+from collections.abc import AsyncIterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.orchestrator.admin.operations.broker_health import look_at_broker
+from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, bad, good
+from codeconvoy.orchestrator.admin.operations.model_health import call_models, look_at_models, look_at_servers
+from codeconvoy.orchestrator.admin.operations.redis_health import look_at_redis
+from codeconvoy.orchestrator.admin.operations.sandbox_view import describe_view
+from codeconvoy.orchestrator.fleet.connection import (
+    Connection,
+    credentials_of,
+    find_connection,
+    find_redactor,
+    redactor_of,
+    roles_of,
+)
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+from codeconvoy.workers.roles.factory import check_role
+from codeconvoy.workers.roles.sandboxes import toolchains_of
+from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.run_ruff import run_ruff
+
+GIT_AT_LEAST = (2, 31)
+LITTLE_DISK = 1024**3
+"""Bytes that should be free where repositories are mirrored."""
+PROGRAM_SECONDS = 10.0
+
+
+async def examine(
+    settings: Settings,
+    environment: Mapping[str, str],
+    processes: Sequence[str] = (),
+    *,
+    calls_models: bool = False,
+) -> list[Finding]:
+    """Run all checks, also after one has failed. The findings contain no secrets.
+
+    Args:
+        settings: of the fleet.
+        environment: the variables of this process.
+        processes: those that this user of Kafka is to run; none: any.
+        calls_models: whether a short request may be sent to each model, which costs a little.
+
+    Raises:
+        BadInput: there is no such process.
+    """
+    found: list[Finding] = []
+    connection = None
+    try:
+        connection = find_connection(settings)
+    except ConvoyError as error:
+        found.append(bad("connection", error))
+    else:
+        found.append(good("connection", f"prefix {connection.prefix}, {connection.partitions} partitions"))
+        found += [finding async for finding in look_at_broker(settings, connection, processes)]
+        found.append(await look_at_redis(connection.redis, connection.prefix))
+    found += [finding async for finding in _roles(settings, environment, connection, calls_models)]
+    found += [await asyncio.to_thread(look) for look in (_git, partial(_sandbox, settings), _ruff)]
+    found += describe_view(await asyncio.to_thread(toolchains_of, settings.sandbox))
+    found.append(_cache(settings.cache))
+    redact = find_redactor(environment)
+    return [replace(each, says=redact(each.says), remedy=redact(each.remedy)) for each in found]
+
+
+async def _roles(
+    settings: Settings, environment: Mapping[str, str], connection: Connection | None, calls_models: bool
+) -> AsyncIterator[Finding]:
+    there = [name for name, key in settings.model_keys.items() if key is not None]
+    yield good("keys", f"set: {', '.join(there)}" if there else "none; rule-based agents need none")
+    try:
+        roles = roles_of(settings)
+    except BadInput as error:
+        yield bad("roles", error)
+        return
+    answers = ability(roles, settings, environment)
+    able = [name for name, why in answers.items() if why is None]
+    yield good("roles", f"{len(able)} of {len(roles)} can run: {', '.join(able)}")
+    unable = [(name, why) for name, why in answers.items() if why is not None]
+    for reason in dict.fromkeys(why.reason for _, why in unable):
+        alike = [(name, why.remedy) for name, why in unable if why.reason == reason]
+        names = ", ".join(name for name, _ in alike)
+        yield Finding("roles", Grade.NOTE, f"{names} can't: {reason}", alike[0][1])
+    credentials = credentials_of(settings, roles, environment)
+    for finding in look_at_servers([roles[name] for name in able]):
+        yield finding
+    async for finding in look_at_models([roles[name] for name in able], credentials, connection):
+        yield finding
+    if calls_models:
+        for finding in await call_models([roles[name] for name in able], credentials):
+            yield finding
+
+
+def ability(
+    roles: Mapping[str, Role], settings: Settings, environment: Mapping[str, str]
+) -> Mapping[str, BadInput | None]:
+    """Return for each role why it can't run here, or None if it can."""
+    credentials = credentials_of(settings, roles, environment)
+    redact = redactor_of(settings, roles, environment, settings.redis)
+
+    def reason_against(role: Role) -> BadInput | None:
+        try:
+            check_role(role, credentials)
+        except BadInput as why:
+            return BadInput(why.field, redact(why.reason), redact(why.remedy))
+        return None
+
+    names = sorted(roles)
+    with ThreadPoolExecutor() as threads:  # some agents take seconds to print their help
+        return dict(zip(names, threads.map(reason_against, map(roles.__getitem__, names)), strict=True))
+
+
+def _git() -> Finding:
+    remedy = f"Install git {'.'.join(map(str, GIT_AT_LEAST))} or later"
+    try:
+        said = run_program(["git", "--version"], PROGRAM_SECONDS).check()
+    except OSError:
+        return Finding("git", Grade.BAD, "it is not installed", remedy)
+    version = said.stdout.decode(errors="replace").strip().removeprefix("git version ")
+    numbers = tuple(int(part) for part in version.split(".")[:2] if part.isdigit())
+    return good("git", version) if numbers >= GIT_AT_LEAST else Finding("git", Grade.BAD, version, remedy)
+
+
+def _sandbox(settings: Settings) -> Finding:
+    try:
+        program = bubblewrap()
+    except Unavailable as error:
+        effect = "run without one" if settings.unsandboxed else "don't run"
+        return Finding("sandbox", Grade.NOTE, f"{error.reason}: agents' tests {effect} here", error.remedy)
+    return good("sandbox", f"{program} works; agents' tests run in it")
+
+
+def _ruff() -> Finding:
+    try:
+        said = run_ruff("--version", seconds=PROGRAM_SECONDS).check()
+    except OSError as error:
+        return Finding("ruff", Grade.BAD, f"it can't be run: {error}", "Install codeconvoy again")
+    return good("ruff", said.stdout.decode(errors="replace").strip().removeprefix("ruff "))
+
+
+def _cache(cache: Path) -> Finding:
+    there = next(path for path in (cache, *cache.resolve().parents) if path.exists())
+    if not os.access(there, os.W_OK):
+        return Finding(
+            "cache", Grade.BAD, f"{cache} can't be written", "Set CONVOY_CACHE to another directory"
+        )
+    free = shutil.disk_usage(there).free
+    says = f"{free / 1024**3:.1f} GiB free at {cache}"
+    if free < LITTLE_DISK:
+        return Finding("cache", Grade.BAD, says, "Make room, or set CONVOY_CACHE to another disk")
+    return good("cache", says)

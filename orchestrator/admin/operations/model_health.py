@@ -1,0 +1,258 @@
+"""Findings about models, from the model endpoints of providers and from what the fleet keeps in Redis.
+
+There is one for each set of roles that ask the same models: whether key and model are known, what the
+circuit breaker lets through, why the last call failed, the rates, and what requests do without.
+"""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Iterator, Sequence
+from dataclasses import replace
+
+from redis.asyncio import Redis
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, ModelState, bad, good
+from codeconvoy.orchestrator.fleet.connection import Connection
+from codeconvoy.orchestrator.fleet.presence import presence_of
+from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.roles import CODING_AGENT, Role
+from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION
+from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
+from codeconvoy.workers.llm.provider import Call, CallFailed, Credentials, Failure, Message, server_of
+from codeconvoy.workers.llm.providers.dialect import Dialect
+from codeconvoy.workers.llm.safeguards.adapting import AdaptingProvider
+from codeconvoy.workers.llm.safeguards.breaker import BreakerState, Circuit, circuit
+from codeconvoy.workers.llm.safeguards.chain import (
+    breaker_limits,
+    concurrent_requests,
+    rates_of,
+    shared_cells,
+)
+from codeconvoy.workers.llm.safeguards.concurrency import RunningRequests, limit_of
+from codeconvoy.workers.llm.safeguards.rate_limit import LineState, take_place
+from codeconvoy.workers.llm.safeguards.shared_state import LocalCells
+from codeconvoy.workers.roles.factory import open_provider
+from codeconvoy.workers.roles.start_check import check_models
+
+
+async def look_at_models(
+    roles: Sequence[Role], credentials: Credentials, connection: Connection | None
+) -> AsyncIterator[Finding]:
+    """Yield the findings about the models of roles that can run here.
+
+    Args:
+        roles: those that ask no model are passed over.
+        credentials: keys by name.
+        connection: the way to Redis; None if it is unknown.
+    """
+    asking = [role for role in roles if _models(role)]
+    if not asking:
+        return
+    async for finding in _known(asking, credentials):
+        yield finding
+    if connection is None:
+        return
+    try:
+        redis = open_redis(connection.redis)
+    except BadInput:
+        return  # said already, of Redis itself
+    try:
+        seconds, micros = await redis.time()
+        now = seconds + micros / 1e6
+        states = [(role, await _states(role, redis, connection.prefix, now)) for role in asking]
+    except (RedisError, OSError, Unavailable):
+        says = "Redis is away: each process goes by breakers and rates of its own"
+        yield Finding("limits", Grade.NOTE, says, "Check CONVOY_REDIS and that it runs")
+        return
+    finally:
+        await redis.aclose()
+    yield good("limits", "breakers and rates are the fleet's, in Redis")
+    for finding in _findings(states):
+        yield finding
+
+
+def look_at_servers(roles: Sequence[Role]) -> Iterator[Finding]:
+    """Yield which server each role calls, and the prices that a budget would have to assume."""
+    found = {role.name: presence_of(role) for role in roles if _models(role)}
+    if found:
+        yield good("servers", "; ".join(f"{name}: {', '.join(one.servers)}" for name, one in found.items()))
+    for assumption in sorted({text for one in found.values() for text in one.assumptions}):
+        yield Finding("price", Grade.NOTE, assumption, "For budgets in money, set price_in and price_out")
+
+
+async def _known(roles: Sequence[Role], credentials: Credentials) -> AsyncIterator[Finding]:
+    """Ask the servers whether they accept each key and model. Equal findings are yielded once."""
+    said: dict[str, Finding] = {}
+    servers: list[str] = []
+    for checks in (await check_models(roles, credentials)).values():
+        for check in checks:
+            if check.bad is not None:
+                said.setdefault(check.server, bad("model", check.bad))
+            elif check.note:
+                note = f"{check.server} can't be asked for its model: {check.note}"
+                said.setdefault(check.server, Finding("model", Grade.NOTE, note, _LATER))
+            else:
+                servers.append(check.server)
+    for finding in said.values():
+        yield finding
+    if known := sorted(set(servers) - said.keys()):
+        yield good("model", f"key and model are known: {', '.join(known)}")
+
+
+_LATER = "If it is an outage, wait; if the server has no model endpoint, set check_at_start = false"
+
+
+async def call_models(roles: Sequence[Role], credentials: Credentials) -> Sequence[Finding]:
+    """Send a short request to each model that these roles ask. It costs a few tokens.
+
+    Args:
+        roles: those that ask no model are passed over.
+        credentials: keys by name.
+    """
+    called = [one for role in roles if _can_call(role) for one in _models(role)]
+    models = {(server_of(one), one.options.get("key", "")): one for one in called}
+    found = await asyncio.gather(*(_call(one, credentials) for one in models.values()))
+    if skipped := [role.name for role in roles if _models(role) and not _can_call(role)]:
+        says = f"not tried for {', '.join(skipped)}: only the agent itself can make this call"
+        found.append(Finding("model call", Grade.NOTE, says, "Run a small job with it"))
+    return found
+
+
+def _can_call(role: Role) -> bool:
+    """Return whether a role's model can be called without its coding agent. Aliases such as `sonnet`
+    can't."""
+    if role.provider != CODING_AGENT:
+        return True
+    api = model_of(role).provider
+    if api == "anthropic":
+        return "-" in role.model and role.options.get("key") != SUBSCRIPTION
+    return api == "openai" and bool(role.model)
+
+
+async def _call(role: Role, credentials: Credentials) -> Finding:
+    # A coding agent's role has further options, which its model's provider does not know.
+    names = ("base_url", "key", "headers", *(("api",) if role.provider == "openai" else ()))
+    options = {name: role.options[name] for name in names if name in role.options}
+    provider, server = open_provider(replace(role, options=options), credentials), server_of(role)
+    adapting = AdaptingProvider(provider, server, LocalCells[Dialect](time.monotonic), role.options)
+    request = Call(role.model, "", (Message("user", "Say yes."),), CALL_TOKENS, deadline_seconds=CALL_SECONDS)
+    try:
+        usage = (await adapting.call(request)).usage
+    except CallFailed as failed:
+        remedy = _CALL_REMEDIES.get(failed.failure, "See the status of its provider, and try again")
+        return Finding("model call", Grade.BAD, failed.reason, remedy)
+    finally:
+        await provider.close()
+    return good("model call", f"{server} answered, {usage.tokens_in} tokens in, {usage.tokens_out} out")
+
+
+CALL_TOKENS, CALL_SECONDS = 16, 60.0
+"""The least output that all APIs take, and a patience that also suits a model that has to be loaded."""
+_CALL_REMEDIES = {
+    Failure.KEY: "Correct its key, or the rights of the key",
+    Failure.QUOTA: "Add credit to the account of its key",
+    Failure.REJECTED: "Correct the model or its options in the roles file (CONVOY_ROLES)",
+    Failure.GARBLED: "Check base_url and the option api: the server does not speak this API",
+}
+
+
+def _models(role: Role) -> list[Role]:
+    """Return a variant of the role for each of its providers that is a model."""
+    return [one for _, one in model_of(role).by_provider() if one.provider in MODEL_PROVIDERS]
+
+
+async def _states(role: Role, redis: Redis, prefix: str, now: float) -> tuple[ModelState, ...]:
+    """Return the states of a role's models. `now` is the time of Redis.
+
+    Raises:
+        Unavailable: Redis does not answer.
+    """
+    breakers = shared_cells(redis, prefix, "breaker", BreakerState)
+    lines = shared_cells(redis, prefix, "line", LineState)
+    places = shared_cells(redis, prefix, "places", RunningRequests)
+    dialects = shared_cells(redis, prefix, "dialect", Dialect)
+    found = []
+    for one in _models(role):
+        name = server_of(one)
+        state = _state(one, await breakers.look(name), await lines.look(name), now)
+        at_once = limit_of(await places.look(name), now, concurrent_requests(one))
+        refused = (await dialects.look(name) or Dialect()).refused
+        found.append(replace(state, requests_at_once=at_once, refused=refused))
+    return tuple(found)
+
+
+def _state(role: Role, breaker: BreakerState | None, line: LineState | None, now: float) -> ModelState:
+    limits, rates, share = breaker_limits(role), rates_of(role), line.share if line else 1.0
+    opened = breaker.opened_at if breaker else None
+    return ModelState(
+        provider=server_of(role),
+        breaker=circuit(breaker, now, limits),
+        open_seconds=max(0.0, opened + limits.open_seconds - now) if opened is not None else 0.0,
+        failures=breaker.failures if breaker else 0,
+        cause=breaker.cause if breaker else "",
+        requests_per_minute=rates.requests_per_minute * share,
+        tokens_per_minute=rates.tokens_per_minute * share,
+        share=share,
+        line_seconds=take_place(line, now, rates, 0)[1],
+        requests_at_once=0,
+        refused=(),
+    )
+
+
+def _findings(states: Sequence[tuple[Role, tuple[ModelState, ...]]]) -> list[Finding]:
+    """Return a finding for each set of models, with the roles that ask them."""
+    alike: dict[tuple[ModelState, ...], list[str]] = {}
+    for role, models in states:
+        alike.setdefault(models, []).append(role.name)
+    return [_finding(names, models) for models, names in alike.items()]
+
+
+def _finding(roles: Sequence[str], models: tuple[ModelState, ...]) -> Finding:
+    says = f"{', '.join(roles)}: {'; then '.join(map(_told, models))}"
+    closed = [model.breaker == Circuit.CLOSED for model in models]
+    if all(closed):
+        if not any(model.cause for model in models):
+            return Finding("breaker", Grade.GOOD, says, models=models)
+        return Finding(
+            "breaker", Grade.NOTE, says, "See why the last call failed; the next reply ends this", models
+        )
+    if any(closed):
+        remedy = "Another provider of the role is asked meanwhile. See the status of this one"
+        return Finding("breaker", Grade.NOTE, says, remedy, models)
+    place = f"[[roles.{roles[0]}.next]]"
+    remedy = f"Tasks wait, without using up attempts. See its provider's status; {place} names another one"
+    grade = Grade.BAD if all(model.breaker == Circuit.OPEN for model in models) else Grade.NOTE
+    return Finding("breaker", grade, says, remedy, models)
+
+
+def _told(model: ModelState) -> str:
+    parts = [f"{model.provider} {_breaker(model)}", _rate(model)]
+    if model.requests_at_once:
+        parts.append(f"{model.requests_at_once} at a time")
+    if model.refused:
+        parts.append(f"asked without {', '.join(model.refused)}")
+    return ", ".join(parts)
+
+
+def _breaker(model: ModelState) -> str:
+    """Return the state of the breaker, and why the last call failed; also if that opened nothing."""
+    times = f"{model.failures} failures in a row" if model.failures > 1 else "a failure"
+    cause = f": {model.cause}" if model.cause else ""
+    match model.breaker:
+        case Circuit.OPEN:
+            return f"OPEN for {model.open_seconds:.0f} s more, after {times}{cause}"
+        case Circuit.HALF_OPEN:
+            return f"HALF_OPEN, the next call is a probe, after {times}{cause}"
+    return f"CLOSED, after {times}{cause}" if model.cause else "CLOSED"
+
+
+def _rate(model: ModelState) -> str:
+    set_rates = ((model.requests_per_minute, "requests"), (model.tokens_per_minute, "tokens"))
+    rates = [f"{number:,.0f} {what} a minute" for number, what in set_rates if number]
+    said = " and ".join(rates) or "no rate set"
+    if rates and model.share < 1:
+        said += f" ({model.share:.0%} of what is set, after rate limits)"
+    return f"{said}, a line of {model.line_seconds:.0f} s" if model.line_seconds >= 1 else said

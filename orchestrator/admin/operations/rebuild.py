@@ -1,0 +1,145 @@
+"""Rebuilds the projection in Redis from the logs, beside the live one.
+
+A partition at a time: its log is folded into a shadow of the partition's hash. Once both are at the same
+offset they are compared byte for byte, and the shadow takes the place of the live state in one atomic step.
+Readers and the projector go on meanwhile. If there is no live state, or if it has not reached the end of its
+log, the rebuilt one takes its place as it is.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Generic, TypeVar
+
+from codeconvoy.orchestrator.admin.audit.refold import Refold
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader, Progress
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.runtime.bus.dead_letter import skipped_points
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer
+from codeconvoy.workers.runtime.projection.job_projector import JobProjector
+from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
+from codeconvoy.workers.runtime.projection.workspace_fields import FORGOTTEN
+from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET
+
+ATTEMPTS = 200
+"""Tries to switch to the rebuilt state, since the live state may advance before each switch."""
+MAX_LISTED = 20
+"""Differences that are named; all are counted."""
+
+S = TypeVar("S")
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuilt:
+    """The outcome of rebuilding one partition of one projection."""
+
+    projection: str
+    partition: int
+    offset: int
+    """The offset of the state that is live now."""
+    compared: bool
+    """False if there was no live state to compare with."""
+    differences: int = 0
+    fields: tuple[str, ...] = ()
+    """The first `MAX_LISTED` fields that differed."""
+
+
+async def rebuild(fleet: Fleet, progress: Progress) -> Sequence[Rebuilt]:
+    """Rebuild all projections.
+
+    Raises:
+        Unavailable: broker or log can't be read, or a record is of an unknown schema.
+    """
+    reader = fleet.bus.reader()
+    skipped = partial(skipped_points, fleet.bus, fleet.topics.dead_letters)
+    log = LogReader(reader, fleet.codec, fleet.topics, progress, skipped)
+    try:
+        return [
+            await _Rebuild(fleet, log, consumer, number).run()
+            for consumer in _projections(fleet)
+            for number in range(fleet.topics.partitions)
+        ]
+    finally:
+        await reader.close()
+
+
+def _projections(fleet: Fleet) -> Sequence[FoldConsumer[Any]]:
+    return [kind(fleet.codec, fleet.topics) for kind in (WorkspaceProjector, ResultIndex, JobProjector)]
+
+
+async def length(fleet: Fleet) -> int:
+    """Offsets that a rebuild will pass, about."""
+    reader = fleet.bus.reader()
+    try:
+        log = LogReader(reader, fleet.codec, fleet.topics)
+        return sum([sum((await log.ends(one.topic)).values()) for one in _projections(fleet)])
+    finally:
+        await reader.close()
+
+
+class _Rebuild(Generic[S]):
+    """The rebuild of one partition of one projection."""
+
+    def __init__(self, fleet: Fleet, log: LogReader, consumer: FoldConsumer[S], partition: int) -> None:
+        self._log, self._consumer, self._number = log, consumer, partition
+        self._live, self._detector = fleet.store(consumer.name), fleet.store(DETECTOR)
+        self._shadow = self._live.shadow()
+        self._refold = Refold(log, consumer, partition, self._shadow)
+
+    async def run(self) -> Rebuilt:
+        """Fold the log, compare, switch."""
+        await self._shadow.drop(self._number)
+        end = (await self._log.ends(self._consumer.topic))[self._number]
+        live = await self._live.load(self._number, [LIVE])
+        if end == 0 and live.offset == 0:
+            return self._result(compared=False)
+        if live.fields[0] is None:
+            await self._refold.up_to(end)
+            if await self._live.put(self._number):
+                return self._result(compared=False)
+            live = await self._live.load(self._number, [LIVE])  # it has caught up meanwhile
+        # The shadow first catches up, so that the live state does not get far ahead of the copy of it.
+        await self._fold_to(live.offset)
+        there = await self._live.fields(self._number)
+        if any(name.startswith(FORGOTTEN) for name in there):
+            # The detector has forgotten the workspace, too, and would refuse all work in the restored one.
+            await self._detector.drop(self._number)
+        await self._fold_to(int(there[OFFSET]))
+        differing = _differing(there, await self._shadow.fields(self._number))
+        for _ in range(ATTEMPTS):
+            ahead = await self._live.switch(self._number, keep_owner=not differing)
+            if ahead is None:
+                return self._result(compared=True, differing=differing)
+            await self._fold_to(ahead)
+        reason = "it moves faster than it can be rebuilt"
+        raise Unavailable("projection", reason, "Try again when less happens")
+
+    async def _fold_to(self, offset: int) -> None:
+        """Have the shadow at the offset of the live state.
+
+        Raises:
+            Unavailable: that is behind what was folded: its log or Redis was exchanged.
+        """
+        if offset < self._refold.position:
+            reason = f"the live state of {self._consumer.topic}/{self._number} went back to {offset}"
+            raise Unavailable("projection", reason, "Try again")
+        await self._refold.up_to(offset)
+
+    def _result(self, *, compared: bool, differing: Sequence[str] = ()) -> Rebuilt:
+        return Rebuilt(
+            projection=self._consumer.name,
+            partition=self._number,
+            offset=self._refold.position,
+            compared=compared,
+            differences=len(differing),
+            fields=tuple(differing[:MAX_LISTED]),
+        )
+
+
+def _differing(one: Mapping[str, bytes], other: Mapping[str, bytes]) -> list[str]:
+    """Return the fields in which two snapshots of a partition differ, sorted; not those of the engine
+    itself."""
+    names = {name for name in {*one, *other} if not name.startswith("!")}
+    return sorted(name for name in names if one.get(name) != other.get(name))

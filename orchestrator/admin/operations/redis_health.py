@@ -1,0 +1,79 @@
+"""Finds what keeps a Redis from holding the state of a fleet, by writing and reading as the fleet does."""
+
+import uuid
+from collections.abc import Mapping
+from typing import Any
+
+from redis.asyncio import Redis
+from redis.exceptions import NoPermissionError, RedisError
+
+from codeconvoy.orchestrator.admin.operations.findings import Finding, Grade, bad, good
+from codeconvoy.orchestrator.fleet.redis_client import (
+    check_redis,
+    open_redis,
+    redis_unavailable,
+    unavailable,
+)
+from codeconvoy.schemas.errors import BadInput, PartitionLost, Unavailable
+from codeconvoy.workers.runtime.store.partition_state import RedisStore, Write
+
+TRIAL_BYTES = 2**20
+"""Written twice: a Redis with less room than that refuses the second."""
+NEARLY_FULL = 0.9
+EVICTING = "allkeys"
+"""How the policies begin that delete whatever they like."""
+
+
+async def look_at_redis(url: str, prefix: str) -> Finding:
+    """Check the Redis at this URL."""
+    try:
+        redis = open_redis(url)
+    except BadInput as error:
+        return bad("redis", error)
+    try:
+        await check_redis(redis)
+        return await _look(redis, prefix)
+    except Unavailable as error:
+        return bad("redis", unavailable(error.reason))
+    except (RedisError, OSError) as error:
+        return bad("redis", redis_unavailable(error))
+    finally:
+        await redis.aclose()
+
+
+async def _look(redis: Redis, prefix: str) -> Finding:
+    try:
+        about: Mapping[str, Any] = await redis.info()
+    except NoPermissionError:
+        says = "its user may not call INFO, so jobs with a budget would wait"
+        return Finding("redis", Grade.BAD, says, "redis-cli ACL SETUSER NAME +info")
+    if about.get("role") == "slave":
+        return bad("redis", unavailable("it is a replica"))
+    await _try_states(RedisStore(redis, prefix, f"doctor.{uuid.uuid4().hex[:8]}"))
+    policy, most = str(about.get("maxmemory_policy", "noeviction")), int(about.get("maxmemory", 0))
+    if most and policy.startswith(EVICTING):
+        says = f"it may delete the fleet's state when it is full (maxmemory-policy {policy})"
+        return Finding("redis", Grade.BAD, says, "redis-cli CONFIG SET maxmemory-policy noeviction")
+    if most and about["used_memory"] > NEARLY_FULL * most:
+        says = f"{about['used_memory'] / most:.0%} of its maxmemory is used; if it is full, it refuses writes"
+        return Finding("redis", Grade.NOTE, says, unavailable("maxmemory").remedy)
+    return good("redis", f"Redis {about['redis_version']} stores and returns states")
+
+
+async def _try_states(store: RedisStore) -> None:
+    """Write, read and delete a state, as a fold does.
+
+    Raises:
+        Unavailable: Redis refuses.
+    """
+    owner, state = "doctor", bytes(TRIAL_BYTES)
+    try:
+        await store.take(0, owner)
+        await store.commit(owner, [Write(0, 0, 1, {"first": state})])
+        await store.commit(owner, [Write(0, 1, 2, {"second": state})])
+        if (await store.load(0, ["second"])).fields != (state,):
+            raise unavailable("it does not return what was written")
+    except PartitionLost as lost:
+        raise unavailable(f"it does not keep what was written: {lost}") from lost
+    finally:
+        await store.drop(0)

@@ -1,0 +1,146 @@
+"""The rights that each process needs on a Kafka that denies by default, as ACLs."""
+
+import shlex
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from codeconvoy.orchestrator.hosting.processes.access import Access, access_by_process
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import Role
+from codeconvoy.schemas.topics import Topics
+
+OPERATOR = "operator"
+"""The principal of the person who runs `convoy` commands."""
+
+
+class Resource(StrEnum):
+    """A kind of Kafka resource, as kafka-acls.sh names it."""
+
+    TOPIC = "topic"
+    GROUP = "group"
+
+
+class Pattern(StrEnum):
+    """Whether a right is for one name, or for all that begin so."""
+
+    LITERAL = "literal"
+    PREFIXED = "prefixed"
+
+
+class Operation(StrEnum):
+    """An operation of a Kafka ACL. READ, WRITE and DELETE include DESCRIBE."""
+
+    READ = "Read"
+    WRITE = "Write"
+    CREATE = "Create"
+    DELETE = "Delete"
+    DESCRIBE = "Describe"
+    DESCRIBE_CONFIGS = "DescribeConfigs"
+
+
+@dataclass(frozen=True, slots=True)
+class Right:
+    """One operation on one topic or group, or on all that share a prefix."""
+
+    operation: Operation
+    resource: Resource
+    name: str
+    pattern: Pattern = Pattern.LITERAL
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """The rights of one process."""
+
+    process: str
+    principal: str
+    rights: tuple[Right, ...]
+
+
+def rights_by_process(topics: Topics, roles: Mapping[str, Role]) -> Mapping[str, tuple[Right, ...]]:
+    """Return the least rights with which each process can work, by the names of `access_by_process` and
+    `operator`.
+    """
+    operations = (Operation.READ, Operation.WRITE, Operation.CREATE, Operation.DELETE)
+    return {
+        **{name: _rights(topics, access) for name, access in access_by_process(topics, roles).items()},
+        OPERATOR: (
+            *_on_all(topics, Resource.TOPIC, *operations, Operation.DESCRIBE_CONFIGS),
+            *_on_all(topics, Resource.GROUP, Operation.DESCRIBE, Operation.DELETE),
+        ),
+    }
+
+
+def grants(
+    topics: Topics, roles: Mapping[str, Role], processes: Sequence[str], principal: str
+) -> Sequence[Grant]:
+    """Return the grants that these processes need, or that all processes need if none is named.
+
+    Args:
+        topics: of the fleet.
+        roles: of the fleet.
+        processes: names of `rights_by_process`.
+        principal: of each process; {prefix} and {process} are replaced.
+
+    Raises:
+        BadInput: there is no such process.
+    """
+    known = rights_by_process(topics, roles)
+    check_processes(processes, known)
+    return [
+        Grant(
+            name,
+            principal.replace("{prefix}", topics.prefix).replace("{process}", name),
+            known[name],
+        )
+        for name in processes or known
+    ]
+
+
+def check_processes(processes: Iterable[str], known: Collection[str]) -> None:
+    """Check that all of these processes are known.
+
+    Raises:
+        BadInput: one is not.
+    """
+    if unknown := [name for name in processes if name not in known]:
+        raise BadInput("PROCESS", f"there is no {unknown[0]!r}", f"Use one of {', '.join(known)}")
+
+
+def commands(grant: Grant) -> Sequence[str]:
+    """Return the options of kafka-acls.sh that give a process its rights, in as few calls as possible."""
+    named: dict[tuple[Pattern, Operation], list[str]] = {}
+    for right in grant.rights:
+        named.setdefault((right.pattern, right.operation), []).extend((f"--{right.resource}", right.name))
+    calls: dict[tuple[Pattern, tuple[str, ...]], list[str]] = {}
+    for (pattern, operation), resources in named.items():
+        calls.setdefault((pattern, tuple(resources)), []).extend(("--operation", operation))
+    return [
+        shlex.join(
+            (
+                *("--add", "--allow-principal", grant.principal),
+                *operations,
+                *(("--resource-pattern-type", pattern) if pattern is Pattern.PREFIXED else ()),
+                *resources,
+            )
+        )
+        for (pattern, resources), operations in calls.items()
+    ]
+
+
+def _rights(topics: Topics, access: Access) -> tuple[Right, ...]:
+    read = dict.fromkeys((*access.consumes.values(), *access.reads))
+    creates = (Operation.CREATE, Operation.DESCRIBE) if access.creates_all else ()
+    return (
+        *(Right(Operation.READ, Resource.TOPIC, name) for name in read),
+        *(Right(Operation.READ, Resource.GROUP, name) for name in access.consumes),
+        *(Right(Operation.WRITE, Resource.TOPIC, name) for name in access.writes),
+        *_on_all(topics, Resource.TOPIC, *creates),
+    )
+
+
+def _on_all(topics: Topics, resource: Resource, *operations: Operation) -> tuple[Right, ...]:
+    return tuple(
+        Right(operation, resource, f"{topics.prefix}.", Pattern.PREFIXED) for operation in operations
+    )

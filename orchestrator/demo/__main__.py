@@ -1,6 +1,0 @@
-"""Runs the demo."""
-
-from codeconvoy.orchestrator.demo.demo import main
-
-if __name__ == "__main__":
-    main()

@@ -1,0 +1,196 @@
+"""Measures and removes what local fleets keep on disk: the data of one fleet, and the cache of all.
+
+The cache may hold more than ours, and so may the data directory: only what has one of our names is touched.
+"""
+
+import os
+import re
+import shutil
+import threading
+import time
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from hashlib import sha256
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, LOGS, is_fleets_own, make_private
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.git.source import mirror_of, remove_mirror
+from codeconvoy.workers.isolation.checkouts.prepared_cache import RESULT_NAME, PreparedCache
+from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over, scratch_directories
+
+MAX_LOG_BYTES = 10 * 2**20
+UNUSED_SECONDS = 30 * 24 * 3600
+"""After this time without use, a running fleet removes a mirror, a history or a result of `prepare`."""
+TIDY_SECONDS = 600.0
+CACHES = {
+    "prepared": "results of prepare, build caches",
+    "history": "copies of git histories",
+    "git": "mirrors of remote repositories",
+    "checkouts": "checkouts",
+}
+"""The folders of the cache that hold contents of repositories."""
+_ENTRY_NAMES = {
+    "prepared": RESULT_NAME,
+    "history": re.compile(r"[0-9a-f]{40,64}-[0-9a-f]{12}|tmp[a-z0-9_]{8}"),  # the latter of killed workers
+    "git": re.compile(r"([0-9a-f]{24}|removed-\d+)\.git"),
+}
+_LOG_NAME = re.compile(r"((core|workers)-\d+|own-fleet|kafka|redis)\.log")
+_FLEETS = "fleets"
+"""A folder in the cache. Each running local fleet holds the lock of a file there."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredPart:
+    """One kind of stored data."""
+
+    name: str
+    paths: tuple[Path, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class CacheNeeds:
+    """The entries that must stay in the cache."""
+
+    since: float = float("inf")
+    """All that was used from this time on, in seconds since the epoch."""
+    commits: Collection[str] = ()
+    repositories: Collection[str] = ()
+
+
+def parts_of(data: Path, cache: Path) -> list[StoredPart]:
+    """List all that takes room."""
+    return [
+        StoredPart("history of jobs", tuple(data / name for name in HISTORY)),
+        StoredPart("logs of processes", (data / LOGS,)),
+        *(StoredPart(name, (cache / folder,)) for folder, name in CACHES.items()),
+        StoredPart("Kafka's jars", tuple(cache.glob("kafka-*"))),
+    ]
+
+
+def measure(paths: Iterable[Path]) -> int:
+    """Return the bytes that the files below these folders take on disk. Hard links count once."""
+    sizes: dict[tuple[int, int], int] = {}
+    for folder, _, names in (found for path in paths for found in os.walk(path)):
+        for name in names:
+            with suppress(OSError):  # a running fleet has just removed it
+                about = os.lstat(os.path.join(folder, name))
+                sizes[about.st_dev, about.st_ino] = about.st_blocks * 512
+    return sum(sizes.values())
+
+
+def needs_of(jobs: Iterable[JobState], data: Path, cache: Path) -> CacheNeeds:
+    """Return what the open jobs need, and the other fleets that run on this cache, whose jobs are unknown."""
+    open_jobs = [job for job in jobs if not job.ended]
+    others = [path for path in cache.glob(f"{_FLEETS}/*") if path != _entry(data, cache) and is_locked(path)]
+    starts = (*(job.submitted_at / 1000 for job in open_jobs), *map(_last_use, others))
+    return CacheNeeds(
+        min(starts, default=float("inf")),
+        {job.imported.commit for job in open_jobs if job.imported},
+        {job.spec.repository for job in open_jobs if job.spec},
+    )
+
+
+def clean_cache(cache: Path, needs: CacheNeeds) -> None:
+    """Remove all from the cache that is neither needed nor held by a process."""
+    remove_left_over(cache / folder for folder in CACHES)
+    if (cache / "prepared").is_dir():
+        PreparedCache(cache / "prepared", 0).remove_unused(needs.since)
+    for copy in _entries(cache, "history"):
+        if _last_use(copy) < needs.since and copy.name.partition("-")[0] not in needs.commits:
+            discard_tree(copy)
+    needed = {mirror_of(url, cache) for url in needs.repositories}
+    for mirror in _entries(cache, "git"):
+        if _last_use(mirror) < needs.since and mirror not in needed:
+            remove_mirror(mirror)
+
+
+def cached_entries(cache: Path) -> Sequence[Path]:
+    """List the folders in the cache that hold contents of repositories."""
+    named = [path for folder in _ENTRY_NAMES for path in _entries(cache, folder)]
+    return named + scratch_directories(cache / folder for folder in CACHES)
+
+
+def _entries(cache: Path, folder: str) -> list[Path]:
+    return [path for path in cache.glob(f"{folder}/*/") if _ENTRY_NAMES[folder].fullmatch(path.name)]
+
+
+def remove_logs(data: Path) -> None:
+    """Remove the logs of the processes of a fleet that is not running."""
+    for log in _logs(data):
+        log.unlink(missing_ok=True)
+        _older(log).unlink(missing_ok=True)
+
+
+def rotate_logs(data: Path) -> None:
+    """Move the end of each log that is too long to a second file. Its writer appends, and goes on."""
+    for log in _logs(data):
+        with suppress(OSError), log.open("r+b") as file:
+            if file.seek(0, os.SEEK_END) > MAX_LOG_BYTES:
+                file.seek(-MAX_LOG_BYTES, os.SEEK_END)
+                with suppress(OSError), _older(log).open("wb") as older:  # on a full disk, room matters more
+                    shutil.copyfileobj(file, older)
+                file.truncate(0)
+
+
+@contextmanager
+def housekeeping(data: Path, cache: Path) -> Iterator[None]:
+    """While a fleet runs: register it with the cache, rotate its logs, and remove what is long unused."""
+    stop = threading.Event()
+
+    def tidy() -> None:
+        while True:
+            rotate_logs(data)
+            with suppress(OSError):  # the cache may be read-only
+                clean_cache(cache, CacheNeeds(since=time.time() - UNUSED_SECONDS))
+            if stop.wait(TIDY_SECONDS):
+                return
+
+    for folder in _ENTRY_NAMES:  # sandboxes pass through `checkouts`, each of whose entries is private
+        ours = {*_entries(cache, folder), *scratch_directories([cache / folder])}
+        if ours.issuperset(cache.glob(f"{folder}/*/")):  # else it is the user's, too
+            make_private(cache / folder)
+    with _registered(_entry(data, cache)):
+        threading.Thread(target=tidy, name="housekeeping", daemon=True).start()
+        try:
+            yield
+        finally:
+            stop.set()
+
+
+@contextmanager
+def _registered(entry: Path) -> Iterator[None]:
+    try:
+        entry.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        file = entry.open("wb")
+    except OSError:  # then this fleet stores nothing in the cache
+        yield
+        return
+    with file:
+        lock(file)
+        try:
+            yield
+        finally:
+            entry.unlink(missing_ok=True)
+
+
+def _entry(data: Path, cache: Path) -> Path:
+    return cache / _FLEETS / sha256(bytes(data.resolve())).hexdigest()[:16]
+
+
+def _logs(data: Path) -> list[Path]:
+    found = [log for folder in (LOGS, *HISTORY) for log in data.glob(f"{folder}/*.log")]
+    return found if is_fleets_own(data) else [log for log in found if _LOG_NAME.fullmatch(log.name)]
+
+
+def _older(log: Path) -> Path:
+    return log.with_name(f"{log.name}.1")
+
+
+def _last_use(path: Path) -> float:
+    try:
+        return path.stat().st_mtime
+    except FileNotFoundError:  # another process has just removed it
+        return float("inf")

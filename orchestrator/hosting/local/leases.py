@@ -1,0 +1,262 @@
+"""Leases on a fleet on demand: a local fleet that runs only while commands need it.
+
+A lease is a connection to the fleet's Unix socket, so it ends with its command, however that ends.
+
+    command → fleet    a `LeaseRequest`, as a line of JSON
+    fleet → command    a `LeaseGrant`, once the components run
+    command → fleet    end of file, when the command is done
+    fleet → command    end of file: at once, or after the last lease when the fleet has ended
+
+A request may name a job. The fleet then holds a lease for that job, until the job ends.
+"""
+
+import os
+import re
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import IO
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.connection import find_connection
+from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_lock
+from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.disk_space import find_full_disk
+
+START_SECONDS = 600.0
+"""How long the broker and the processes may take to start, and to fold the logs."""
+STOP_SECONDS = 120.0
+LOCK = "own-fleet.lock"
+"""A file in the fleet's directory. It is locked from before a fleet on demand starts until it has ended."""
+_POLL_SECONDS = 0.1
+_QUIET_SECONDS = 30.0
+
+Say = Callable[[str], None]
+
+
+class LeaseRequest(msgspec.Struct, frozen=True):
+    """The components that a command needs."""
+
+    components: tuple[str, ...]
+    environment: dict[bytes, bytes]
+    """The environment for components that don't run yet. A second terminal may have other keys and another
+    PATH."""
+    job_id: str = ""
+    """A job that keeps the fleet running after the command has ended."""
+
+
+class LeaseGrant(msgspec.Struct, frozen=True):
+    """The fleet's answer to a request."""
+
+    running: frozenset[str]
+    """All components that the fleet has now."""
+    failure: tuple[str, str] | None = None
+    """Reason and remedy, if a requested component did not start."""
+
+
+@contextmanager
+def socket_address(data: Path) -> Iterator[str]:
+    """Return the address of the fleet's socket. Its real path may exceed the 107 bytes that an address can
+    have."""
+    directory = os.open(data, os.O_RDONLY)
+    try:
+        short = Path(f"/proc/self/fd/{directory}")
+        yield str((short if short.exists() else data) / "fleet.sock")
+    finally:
+        os.close(directory)
+
+
+def has_fleet(settings: Settings) -> bool:
+    """Whether the settings name a fleet, or one runs in this directory."""
+    try:
+        find_connection(settings)
+    except Unavailable:
+        return False
+    return True
+
+
+def is_on_demand(settings: Settings) -> bool:
+    """Whether the fleet of these settings is one that a command has started."""
+    return not (settings.kafka and settings.redis) and is_locked(settings.data / LOCK)
+
+
+def has_standing_fleet(settings: Settings) -> bool:
+    """Whether there is a fleet that runs regardless of commands."""
+    # Checked twice, since a fleet on demand may start or end in between.
+    return not is_on_demand(settings) and has_fleet(settings) and not is_on_demand(settings)
+
+
+def has_history(settings: Settings) -> bool:
+    """Whether a fleet on demand runs in this directory, or one that started would find earlier logs."""
+    started_here = "redis" if settings.kafka else "kafka"
+    return is_on_demand(settings) or (settings.data / started_here).is_dir()
+
+
+@contextmanager
+def lease(
+    settings: Settings, components: Sequence[str], say: Say, job_id: str = ""
+) -> Iterator[LeaseGrant | None]:
+    """Keep a fleet with these components running, after starting it if necessary.
+
+    Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
+    until that job has ended.
+
+    Raises:
+        Unavailable: the fleet or one of the components does not start.
+        BadInput: the fleet refuses a setting or its stored data.
+    """
+    request, wait = _request(settings, components, job_id), _Wait(settings.data, say)
+    while not has_standing_fleet(settings):
+        connection, process = _connect_or_start(settings, say)
+        if connection is not None:
+            with connection:
+                if (grant := _ask(connection, request, wait)) is not None:
+                    try:
+                        if grant.failure:
+                            raise Unavailable("fleet", *grant.failure)
+                        yield grant
+                        return
+                    finally:
+                        _release(connection, settings.data, say)
+        if process is not None:
+            while process.poll() is None:
+                wait.pause()
+            kind = BadInput if process.returncode == 2 else Unavailable
+            raise kind("fleet", *_why_it_ended(_log(settings.data)))
+        wait.pause()  # another fleet is starting or stopping
+    yield None
+
+
+@contextmanager
+def join(settings: Settings, say: Say) -> Iterator[LeaseGrant | None]:
+    """Hold a lease on the fleet on demand that runs here, and start nothing. Yields None if none runs."""
+    wait = _Wait(settings.data, say)
+    while is_on_demand(settings):
+        if (connection := _connect(settings.data)) is not None:
+            with connection:
+                if (grant := _ask(connection, LeaseRequest((), {}), wait)) is not None:
+                    yield grant
+                    return
+        wait.pause()  # it is starting or stopping
+    yield None
+
+
+class _Wait:
+    """Bounds the wait for a fleet, and reports it if it is long."""
+
+    def __init__(self, data: Path, say: Say) -> None:
+        self._logs, self._say, self._pauses = data / "logs", say, 0
+        self._outages = OutageNotes(data, (data.absolute(),), say)
+
+    def pause(self) -> None:
+        time.sleep(_POLL_SECONDS)
+        self._outages.update()
+        self._pauses += 1
+        if self._pauses * _POLL_SECONDS > START_SECONDS:
+            raise Unavailable("fleet", f"it is not ready after {START_SECONDS:.0f} s", f"See {self._logs}")
+        if self._pauses % round(_QUIET_SECONDS / _POLL_SECONDS) == 0:
+            self._say(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
+
+
+def _request(settings: Settings, components: Sequence[str], job_id: str) -> LeaseRequest:
+    # The fleet may have another working directory.
+    paths = {b"CONVOY_ROLES": settings.roles, b"CONVOY_CACHE": settings.cache}
+    absolute = {name: bytes(path.absolute()) for name, path in paths.items() if path is not None}
+    parallel = {b"CONVOY_PARALLEL": b"%d" % settings.parallel}
+    return LeaseRequest(tuple(components), {**os.environb, **absolute, **parallel}, job_id)
+
+
+def _connect(data: Path) -> socket.socket | None:
+    with socket.socket(socket.AF_UNIX) as joining, suppress(OSError), socket_address(data) as address:
+        joining.connect(address)
+        return joining.dup()
+    return None
+
+
+def _connect_or_start(
+    settings: Settings, say: Say
+) -> "tuple[socket.socket | None, subprocess.Popen[bytes] | None]":
+    """Return a connection to the fleet, if one can be had now, and its process, if this call started it."""
+    if (connection := _connect(settings.data)) is not None:
+        return connection, None
+    with open_lock(settings.data, LOCK) as own:
+        if is_up(settings.data) or not lock(own):
+            return None, None
+        return _start(settings, own, say)
+
+
+def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket, subprocess.Popen[bytes]]":
+    """Start a fleet that can outlive this command. Its standard input is the first lease."""
+    from codeconvoy.orchestrator.hosting.local.local_fleet import service_paths
+    from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
+
+    say("No fleet is running here. Starting one…")
+    broker, places = "kafka", service_paths(settings)
+    # The download happens here, where the terminal is.
+    if not settings.kafka and not places.uses_docker() and (lacking := fetch_local_kafka(places)):
+        say(lacking)
+        broker = "embedded"
+    argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)
+    log = _log(settings.data)
+    log.write_bytes(b"")
+    ours, theirs = socket.socketpair()
+    with theirs, log.open("ab") as output:
+        return ours, subprocess.Popen(
+            (*argv, "--data", settings.data),
+            stdin=theirs.fileno(),
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+            pass_fds=(own.fileno(),),
+        )
+
+
+def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> LeaseGrant | None:
+    """Send a request, and wait for its answer. None if the fleet ends instead."""
+    line = b""
+    with suppress(ConnectionError):
+        connection.sendall(msgspec.json.encode(request) + b"\n")
+        while not line.endswith(b"\n"):
+            try:
+                if not (received := connection.recv(65_536, socket.MSG_DONTWAIT)):
+                    return None
+                line += received
+            except BlockingIOError:
+                wait.pause()
+        return msgspec.json.decode(line, type=LeaseGrant)
+    return None
+
+
+def _release(connection: socket.socket, data: Path, say: Say) -> None:
+    """End a lease. After the last one, wait for the fleet's end, so that nothing outlives the command."""
+    connection.settimeout(STOP_SECONDS)
+    try:
+        connection.shutdown(socket.SHUT_WR)
+        connection.recv(1)
+    except TimeoutError:
+        say(f"The fleet is still stopping. See {_log(data)}")
+    except OSError:
+        pass  # it has ended already
+
+
+def _log(data: Path) -> Path:
+    return data / "logs" / "own-fleet.log"
+
+
+def _why_it_ended(log: Path) -> tuple[str, str]:
+    """Reason and remedy, as the fleet has printed them, else its last line."""
+    said = log.read_text(errors="replace")
+    errors: list[tuple[str, str]] = re.findall(r"^Error: (.+)\nRemedy: (.+)$", said, re.MULTILINE)
+    if errors:
+        return errors[-1]
+    if full := find_full_disk([log.parent.parent.absolute()]):  # then its log may be empty
+        return full.reason, "Make room, or set CONVOY_DATA"
+    return (said.strip().splitlines() or ["it ended at once"])[-1], f"See {log}, or run `convoy up`"

@@ -1,0 +1,243 @@
+"""A whole fleet on this machine, with its broker and Redis.
+
+`convoy up` and the demo are made of this.
+"""
+
+import asyncio
+import hashlib
+import os
+import socket
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.connection import (
+    Connection,
+    connection_file,
+    find_redactor,
+    kafka_settings,
+)
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.data_directory import locked_data
+from codeconvoy.orchestrator.hosting.local.outages import KAFKA, REDIS
+from codeconvoy.orchestrator.hosting.local.service_choice import (
+    Force,
+    ServicePaths,
+    choose_broker,
+    choose_redis,
+)
+from codeconvoy.orchestrator.hosting.local.service_keeper import keeping
+from codeconvoy.orchestrator.hosting.local.services import LocalRedis, end_services_left_over
+from codeconvoy.orchestrator.hosting.local.supervisor import Service
+from codeconvoy.orchestrator.hosting.processes.access import standing_topics
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import SERVICE_ROLES
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.detector.answers import DETECTOR
+from codeconvoy.workers.llm.provider import Credentials
+from codeconvoy.workers.roles.factory import check_role
+from codeconvoy.workers.roles.start_check import check_models
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.store.partition_state import LIVE
+
+EMBEDDED_PARTITIONS = 4
+"""The partition count that librdkafka's mock cluster gives every topic."""
+COMPOSE = Path(__file__).resolve().parents[3] / "deploy" / "compose.yaml"
+"""The compose file of a source checkout. An installed wheel has none."""
+PLACES = (Path(), Path("fleet"))
+"""The places of a fleet below a directory of its own: that of `convoy up`, and the demo's."""
+
+
+async def choose_roles(
+    known: Mapping[str, Role], credentials: Credentials, wanted: str | None
+) -> tuple[tuple[str, ...], Mapping[str, BadInput], tuple[str, ...]]:
+    """Return the roles to start, why each other one is left out, and what could not be checked about a model.
+
+    Args:
+        wanted: names of roles, separated by commas; None: all that can run.
+
+    Raises:
+        BadInput: none is named, or one that is does not exist or can't run.
+    """
+    names = [name.strip() for name in (wanted or "").split(",") if name.strip()]
+    if wanted is not None and not names:
+        raise BadInput("roles", "none is named", "Name some, separated by commas, or leave it out for all")
+    for name in names:
+        if name not in known:
+            raise BadInput("roles", f"unknown role {name!r}", f"Use some of: {', '.join(sorted(known))}")
+    chosen = list(dict.fromkeys(names or sorted(known)))
+    why = await asyncio.gather(
+        *(asyncio.to_thread(_reason_against, known[name], credentials) for name in chosen)
+    )
+    left = {name: bad for name, bad in zip(chosen, why, strict=True) if bad is not None}
+    able = [name for name in chosen if name not in left]
+    checks = await check_models([known[name] for name in able], credentials)
+    left |= {name: c.bad for name, said in checks.items() for c in said if c.bad is not None}
+    if names and left:
+        raise next(iter(left.values()))
+    notes = dict.fromkeys(f"{c.server}: {c.note}" for said in checks.values() for c in said if c.note)
+    return tuple(name for name in able if name not in left), left, tuple(notes)
+
+
+def _reason_against(role: Role, credentials: Credentials) -> BadInput | None:
+    """Return why a role can't be done here; None if it can."""
+    try:
+        check_role(role, credentials)
+    except BadInput as bad:
+        return bad
+    return None
+
+
+def fleet_services(
+    data: Path, roles: Sequence[str], workers: int, *, separate: bool = False
+) -> list[Service]:
+    """Return the processes of a fleet: one for all that decides, and `workers` with a worker of each role.
+
+    They are two at least, so that a merge or a parser that computes never holds up what decides. With
+    `separate` each component has a process of its own.
+    """
+    service = partial(local_service, data)
+    shares = [(*(SERVICE_ROLES if number == 0 else ()), *roles) for number in range(workers)]
+    if separate:
+        found = [service(kind, (kind,), stage, 0) for kind, stage in FOLDS.items()]
+        return found + [
+            service(role, (WORKER, role), 0, number) for number, share in enumerate(shares) for role in share
+        ]
+    found = [service("core", ("host", *FOLDS), 1, 0)]
+    return found + [service("workers", ("host", *share), 0, number) for number, share in enumerate(shares)]
+
+
+def local_service(data: Path, name: str, arguments: Sequence[str], stage: int, number: int) -> Service:
+    """One process of the fleet in this directory, which runs `convoy` with these arguments."""
+    instance = f"{socket.gethostname()}-{hashlib.sha256(str(data).encode()).hexdigest()[:6]}-{number}"
+    log = data / "logs" / f"{name}-{number}.log"
+    return Service(f"{name}-{number}", partial(_command, tuple(arguments), instance), log, stage)
+
+
+def _command(arguments: tuple[str, ...], instance: str, port: int) -> Sequence[str]:
+    options = ("--instance", instance, "--metrics-port", str(port), "--supervised")
+    # Without -P, modules in the user's working directory would be imported in place of ours.
+    return (sys.executable, "-P", "-m", "codeconvoy.orchestrator", *arguments, *options)
+
+
+def child_environment(
+    settings: Settings, connection: Connection, environment: Mapping[str, str] = os.environ
+) -> Mapping[str, str]:
+    """Return the environment of the fleet's processes: the user's own, and where broker and Redis are."""
+    return {
+        "CONVOY_OWN_MACHINE": "true",
+        **environment,
+        "CONVOY_DATA": str(settings.data.resolve()),
+        "CONVOY_KAFKA": connection.kafka,
+        "CONVOY_REDIS": connection.redis,
+        "CONVOY_PREFIX": connection.prefix,
+        "CONVOY_PARTITIONS": str(connection.partitions),
+        "CONVOY_METRICS_HOST": "127.0.0.1",
+        # The whole fleet stops, and its user waits for that.
+        "CONVOY_GRACE_SECONDS": str(min(settings.grace_seconds, GRACE_SECONDS)),
+    }
+
+
+def service_paths(settings: Settings) -> ServicePaths:
+    """Return the directories and files of this fleet's broker and Redis."""
+    compose = COMPOSE if COMPOSE.is_file() else None
+    return ServicePaths(settings.data.resolve(), settings.cache.resolve(), compose)
+
+
+def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack) -> Connection:
+    """Start broker and Redis, and keep them running. Both are stopped, Redis first, when the stack unwinds.
+
+    Args:
+        settings: where they are, or where to start them.
+        force: which broker; empty: the best that is there.
+        say: is told which were chosen and what that means, and of their outages.
+        stack: holds what has to be undone.
+
+    Raises:
+        Unavailable: one does not answer, did not start, or there is none.
+    """
+    places = service_paths(settings)
+    client = kafka_settings(settings, settings.kafka)
+    chosen = choose_broker(settings.kafka, places, force, client)
+    stack.callback(chosen.stop)
+    redact = find_redactor(os.environ)
+    say(redact(chosen.sentence))
+    # What a Redis holds belongs to one broker's log, and the embedded one's is new each time.
+    redis = choose_redis(settings.redis, places, "embedded" if chosen.embedded else force)
+    stack.callback(redis.stop)
+    if isinstance(redis.service, LocalRedis) and not chosen.embedded:
+        stack.callback(redis.service.save_prompts)
+    say(redact(redis.sentence))
+    connection = Connection(
+        kafka=chosen.bootstrap,
+        redis=redis.url,
+        prefix=settings.prefix,
+        partitions=EMBEDDED_PARTITIONS if chosen.embedded else settings.partitions,
+        embedded=chosen.embedded,
+    )
+    services = {KAFKA: chosen.service, REDIS: redis.service}
+    stack.enter_context(keeping(services, settings.data, settings.written_folders, say))
+    stack.enter_context(connection_file(settings.data, connection))
+    return connection
+
+
+async def create_topics(fleet: Fleet) -> None:
+    """Create the missing topics, and wait until the broker serves them. It lists them long before it does.
+
+    Raises:
+        BadInput: a topic has another partition count than the settings say.
+        Unavailable: a partition still has no leader after a minute.
+    """
+    names = standing_topics(fleet)
+    await fleet.prepare(names)
+    counts = await fleet.bus.partition_counts(list(names))
+    reader = fleet.bus.reader()
+    try:
+        await reader.ends([TopicPartition(topic, n) for topic, count in counts.items() for n in range(count)])
+    finally:
+        await reader.close()
+
+
+async def is_projected(fleet: Fleet) -> bool:
+    """Whether the logs have been folded into Redis. Until then, lists of jobs would be incomplete."""
+    try:
+        for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS, DETECTOR)):
+            for partition in range(fleet.topics.partitions):
+                if (await store.load(partition, (LIVE,))).fields[0] is None:
+                    return False
+    except Unavailable:  # a Redis that comes back is empty
+        return False
+    return True
+
+
+def settings_at(settings: Settings, connection: Connection) -> Settings:
+    """Return the settings, with broker and Redis where they really are."""
+    return settings.model_copy(
+        update={
+            "kafka": connection.kafka,
+            "redis": connection.redis,
+            "prefix": connection.prefix,
+            "partitions": connection.partitions,
+        }
+    )
+
+
+@contextmanager
+def only_here(data: Path) -> Iterator[None]:
+    """See that no other fleet is up in this directory, and that nothing is left of one that was killed.
+
+    Raises:
+        BadInput: there is one, or the directory can't be written.
+        Unavailable: what was left over can't be ended.
+    """
+    with locked_data(data):
+        for place in PLACES:
+            end_services_left_over(data / place)
+        yield

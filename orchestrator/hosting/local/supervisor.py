@@ -1,0 +1,282 @@
+"""Keeps the processes of a fleet running.
+
+A process that ends by itself is started again after a pause that grows while it does not hold; it is
+never given up, since what it needs may come back. One that hangs is ended, with its stacks in its log. At
+the end processes drain stage by stage.
+"""
+
+import asyncio
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import StrEnum
+from pathlib import Path
+
+from codeconvoy.orchestrator.hosting.local.daemons import describe_exit, free_ports
+from codeconvoy.orchestrator.hosting.processes.probe import Probe, probe
+from codeconvoy.workers.backoff import pause_after, sleep_unless
+
+PROBE_EVERY_SECONDS = 1.0
+PROBE_QUIET_EVERY_SECONDS = 5.0
+"""While all processes are healthy, and report the same as before."""
+PROBE_STARTING_EVERY_SECONDS = 0.1
+"""While a process starts."""
+_LOG_TAIL_BYTES = 4_000
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """One process that shall run."""
+
+    name: str
+    command: Callable[[int], Sequence[str]]
+    """The argument vector, given the port at which it shall serve its status."""
+    log: Path
+    """The file to which the output of the process is appended."""
+    stage: int = 0
+    """Lower stages drain first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Patience:
+    """Times of the supervisor, in seconds."""
+
+    shortest: float = 0.5
+    longest: float = 30.0
+    """First and longest pause before a restart."""
+    holds: float = 60.0
+    """A process that ran so long has held: the next pause is the shortest again."""
+    drain: float = 20.0
+    """How long one stage may take to end after SIGTERM, before SIGKILL."""
+    loop: int = 3
+    """This many early exits in a row count as a crash loop."""
+    hangs: float = 30.0
+    """A process that hangs, or does not answer, for so long is ended."""
+
+
+class State(StrEnum):
+    """The state of a process."""
+
+    STARTING = "starting"
+    """The process runs, and its status endpoint has not answered yet."""
+    RUNNING = "running"
+    UNHEALTHY = "unhealthy"
+    WAITING = "waiting"
+    """The process has ended, and is started again after a pause."""
+    CRASH_LOOP = "crash loop"
+    DRAINING = "draining"
+    STOPPED = "stopped"
+
+
+@dataclass(slots=True)
+class Child:
+    """One service and the process that runs it now."""
+
+    service: Service
+    state: State = State.WAITING
+    pid: int | None = None
+    port: int = 0
+    restarts: int = 0
+    ends_in_a_row: int = 0
+    status: Probe | None = None
+    said: str = ""
+    """The last line of its log, when it ended by itself."""
+    hangs_since: float | None = None
+    """When it was first seen to hang, on the monotonic clock."""
+    draining: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+def stop_or_hurry(stop: asyncio.Event, hurry: asyncio.Event) -> None:
+    """Somebody wants a supervisor to end: the second time, in a hurry."""
+    if stop.is_set():
+        hurry.set()
+    stop.set()
+
+
+class Supervisor:
+    """Keeps services running until it is asked to stop."""
+
+    def __init__(
+        self,
+        services: Sequence[Service],
+        environment: Mapping[str, str],
+        *,
+        patience: Patience | None = None,
+        changed: Callable[[Child], None] = lambda child: None,
+    ) -> None:
+        """`changed` is called after each change of a child's state."""
+        self.children = tuple(Child(service) for service in services)
+        self._environment = dict(environment)
+        self._patience = patience or Patience()
+        self._changed = changed
+        self._keepers: dict[str, asyncio.Task[None]] = {}
+        self._keeper_ended, self._state_changed = asyncio.Event(), asyncio.Event()
+
+    def add(self, service: Service, environment: Mapping[str, str]) -> Child:
+        """Start one more service, with an environment of its own. Call it before the drain."""
+        child = Child(service)
+        self.children += (child,)
+        self._start_keeper(child, environment)
+        return child
+
+    def _start_keeper(self, child: Child, environment: Mapping[str, str]) -> None:
+        if child.service.name not in self._keepers:
+            keeper = self._keepers[child.service.name] = asyncio.create_task(self._keep(child, environment))
+            keeper.add_done_callback(lambda _: self._keeper_ended.set())
+
+    async def run(self, stop: asyncio.Event, hurry: asyncio.Event) -> None:
+        """Start everything, keep it running until `stop`, then drain; `hurry` cuts the drain short."""
+        for child in self.children:
+            self._start_keeper(child, self._environment)
+        keepers, failing = self._keepers, asyncio.create_task(self._keeper_ended.wait())
+        prober = asyncio.create_task(self._probe_all())
+        stopping = asyncio.create_task(stop.wait())
+        try:
+            # A keeper that ends before it was told to has failed itself, not its process.
+            await asyncio.wait([stopping, prober, failing], return_when=asyncio.FIRST_COMPLETED)
+            for stage in sorted({child.service.stage for child in self.children}):
+                await self._drain(
+                    [child for child in self.children if child.service.stage == stage], keepers, hurry
+                )
+        finally:
+            for task in (stopping, failing, prober, *keepers.values()):
+                task.cancel()
+            for child in self.children:
+                self._signal(child, signal.SIGKILL)
+        for task in (prober, *keepers.values()):
+            with suppress(asyncio.CancelledError):
+                await task
+
+    async def _keep(self, child: Child, environment: Mapping[str, str]) -> None:
+        """Start the child, and start it again whenever it ends, until it is draining."""
+        while not child.draining.is_set():
+            began = time.monotonic()
+            status = await self._run_once(child, environment)
+            if child.draining.is_set():
+                break
+            held = time.monotonic() - began >= self._patience.holds
+            child.ends_in_a_row = 1 if held else child.ends_in_a_row + 1
+            if status == -signal.SIGABRT and child.hangs_since is not None:
+                child.said = describe_exit(status, lambda: "it hung; its log has the stacks")
+            else:
+                child.said = describe_exit(status, lambda: _last_line(child.service.log))
+            self._become(
+                child,
+                State.CRASH_LOOP if child.ends_in_a_row >= self._patience.loop else State.WAITING,
+            )
+            await self._pause(child)
+            child.restarts += 1
+        self._become(child, State.STOPPED)
+
+    async def _run_once(self, child: Child, environment: Mapping[str, str]) -> int:
+        """One process from start to end; answers its exit status."""
+        service = child.service
+        service.log.parent.mkdir(parents=True, exist_ok=True)
+        [child.port] = free_ports(1)
+        with service.log.open("ab") as log:
+            # A session of its own: Ctrl-C is for the supervisor, which then drains in order. Its standard
+            # input stays open as long as the supervisor lives, whatever ends that.
+            process = await asyncio.create_subprocess_exec(
+                *service.command(child.port),
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                start_new_session=True,
+                env=environment,
+            )
+        child.pid, child.hangs_since = process.pid, None
+        if child.draining.is_set():
+            self._signal(child, signal.SIGTERM)
+        else:
+            self._become(child, State.STARTING)
+        try:
+            return await process.wait()
+        finally:
+            child.pid, child.status = None, None
+
+    async def _pause(self, child: Child) -> None:
+        """Wait before a restart, twice as long each time; a drain ends the wait."""
+        pauses = self._patience.shortest, self._patience.longest
+        await sleep_unless(child.draining, pause_after(child.ends_in_a_row, pauses))
+
+    async def _drain(
+        self, children: Sequence[Child], keepers: Mapping[str, asyncio.Task[None]], hurry: asyncio.Event
+    ) -> None:
+        """SIGTERM to all of a stage, SIGKILL to those that take too long."""
+        for child in children:
+            if child.state is not State.STOPPED:
+                self._become(child, State.DRAINING)
+            child.draining.set()
+            self._signal(child, signal.SIGTERM)
+        ends = {keepers[child.service.name] for child in children}
+        deadline = time.monotonic() + self._patience.drain
+        hurried = asyncio.create_task(hurry.wait())
+        while not hurry.is_set() and ends and time.monotonic() < deadline:
+            await asyncio.wait(
+                {hurried, *ends}, timeout=deadline - time.monotonic(), return_when=asyncio.FIRST_COMPLETED
+            )
+            ends = {end for end in ends if not end.done()}
+        hurried.cancel()
+        for child in children:
+            self._signal(child, signal.SIGKILL)
+        if ends:
+            await asyncio.wait(ends)
+
+    async def _probe_all(self) -> None:
+        """Ask every process how it is, again and again."""
+        while True:
+            self._state_changed.clear()
+            alive = [child for child in self.children if child.pid is not None]
+            found = await asyncio.gather(*(probe(child.port) for child in alive))
+            is_same = found == [child.status for child in alive]
+            for child, status in zip(alive, found, strict=True):
+                if child.pid is None or child.draining.is_set():
+                    continue
+                child.status = status
+                if status is not None:
+                    self._become(child, State.UNHEALTHY if status.problems else State.RUNNING)
+                elif child.state is not State.STARTING:
+                    self._become(child, State.UNHEALTHY)
+                if child.state is not State.STARTING:
+                    self._end_if_hanging(child, status is None or bool(status.hanging))
+            await sleep_unless(self._state_changed, self._probe_pause(is_same))
+
+    def _probe_pause(self, is_same: bool) -> float:
+        states = {child.state for child in self.children}
+        if State.STARTING in states:
+            return PROBE_STARTING_EVERY_SECONDS
+        return PROBE_QUIET_EVERY_SECONDS if is_same and states == {State.RUNNING} else PROBE_EVERY_SECONDS
+
+    def _end_if_hanging(self, child: Child, hangs: bool) -> None:
+        """End a process that has hung for long enough; SIGABRT has it write its stacks first."""
+        if not hangs:
+            child.hangs_since = None
+        elif child.hangs_since is None:
+            child.hangs_since = time.monotonic()
+        elif time.monotonic() - child.hangs_since >= self._patience.hangs:
+            # It may be stopped, and would not see any other signal.
+            self._signal(child, signal.SIGABRT)
+            self._signal(child, signal.SIGCONT)
+
+    def _become(self, child: Child, state: State) -> None:
+        if child.state is not state:
+            child.state = state
+            self._state_changed.set()
+            self._changed(child)
+
+    def _signal(self, child: Child, number: int) -> None:
+        if child.pid is not None:
+            with suppress(ProcessLookupError):
+                os.killpg(child.pid, number)
+
+
+def _last_line(log: Path) -> str:
+    """Return the last line of a log that is not empty."""
+    with log.open("rb") as file:
+        file.seek(max(0, log.stat().st_size - _LOG_TAIL_BYTES))
+        lines = file.read().decode(errors="replace").split("\n")
+    return next((line.strip() for line in reversed(lines) if line.strip()), "it said nothing")

@@ -1,0 +1,315 @@
+"""The components of a fleet: orchestrator, projector and detector are folds, workers run a pool of tasks.
+
+`access` lists what each of them reads and writes. Each is a consumer group of its own. They share nothing but
+the bus, whether they run in one process or on many machines; Redis holds what each of them folded, and can be
+lost.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Any
+
+from prometheus_client import CollectorRegistry
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import announce
+from codeconvoy.orchestrator.fleet.queues import Queues
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
+from codeconvoy.orchestrator.service.job_metrics import JobMetrics
+from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
+from codeconvoy.orchestrator.service.orchestrator import Orchestrator
+from codeconvoy.orchestrator.service.submissions import Submissions
+from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
+from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.backoff import pause_after, sleep_unless
+from codeconvoy.workers.detector.conflict_detector import Detector
+from codeconvoy.workers.detector.gate_metrics import GateMetrics
+from codeconvoy.workers.llm.metrics import ModelMetrics
+from codeconvoy.workers.llm.proxy.pause import Pause
+from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
+from codeconvoy.workers.llm.safeguards.chain import Chain
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.roles.factory import check_role
+from codeconvoy.workers.roles.handlers import Handlers
+from codeconvoy.workers.roles.start_check import check_models
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.crash_counts import RedisAttempts
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Observer
+from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
+from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.engine.leases import RedisLeases
+from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
+from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
+from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.runtime.projection.job_projector import JobProjector
+from codeconvoy.workers.runtime.projection.projector import (
+    WORKSPACES,
+    ChangePublisher,
+    ResultIndex,
+    WorkspaceProjector,
+)
+
+SERVICE_SLOTS: Mapping[str, int] = {GIT_ROLE: 4, MERGE_ROLE: 32, RUNNER_ROLE: 4}
+"""Tasks of a service role in flight in one worker. Merges mostly wait for their answers."""
+MAX_PAUSE_SECONDS = 30.0
+"""How long a worker waits after its grace period for agents to come to their next model request."""
+RESTART_SECONDS = (0.5, 10.0)
+"""First and longest pause before an engine that lost its place is restarted."""
+
+Engine = Callable[[asyncio.Event], Awaitable[None]]
+"""Runs until the event is set."""
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Component:
+    """A part of a fleet: the orchestrator, the projector, the detector, or the worker of a role."""
+
+    name: str
+    stage: int
+    """Lower stages drain first."""
+    healths: Mapping[str, Health]
+    """The health of each engine, by the name in its metrics."""
+    start: Callable[[], Awaitable[Engine]]
+    """Makes what it runs. Raises BadInput if its role can't be done as it is declared."""
+
+    def problems(self) -> tuple[str, ...]:
+        """Return why it is not healthy; empty if it is."""
+        found = {name: health.problems() for name, health in self.healths.items()}
+        return tuple(f"{name}: {problem}" for name, problems in found.items() for problem in problems)
+
+    @property
+    def is_hanging(self) -> bool:
+        """Whether one of its engines has stopped turning."""
+        return any(health.is_hanging for health in self.healths.values())
+
+
+class ComponentMaker:
+    """Makes the components of one process, which share its metrics and what listens to the change feed."""
+
+    def __init__(
+        self,
+        fleet: Fleet,
+        instance: str,
+        registry: CollectorRegistry,
+        hurry: asyncio.Event | None = None,
+    ) -> None:
+        """Workers that stop give their running tasks the grace period, or only a few once `hurry` is set."""
+        self._hurry = hurry
+        self._fleet, self._instance, self._registry = fleet, instance, registry
+        self._families = Families(registry)
+        self._waiters = ChangeWaiters()
+
+    @cached_property
+    def _models(self) -> ModelMetrics:
+        return ModelMetrics(self._registry)
+
+    @cached_property
+    def _jobs(self) -> JobMetrics:
+        return JobMetrics(self._registry, self._fleet.now)
+
+    @cached_property
+    def _gates(self) -> GateMetrics:
+        return GateMetrics(self._registry)
+
+    def make(self, kind: str, role: str = "") -> Component:
+        """Make the component of a kind: a name of `FOLDS`, or `worker` and its role.
+
+        Raises:
+            BadInput: there is no such kind or role.
+        """
+        if kind == WORKER:
+            declared = None if role in SERVICE_ROLES else _role(self._fleet, role)
+            health = Health(time.monotonic)
+            return Component(role, 0, {role: health}, partial(self._start_worker, role, declared, health))
+        if kind not in FOLDS:
+            raise BadInput("component", f"there is no {kind!r}", f"Use one of {', '.join(FOLDS)} or a role")
+        engines = folds_of(kind, self._fleet)
+        healths = {name: Health(time.monotonic) for name in engines}
+
+        async def start() -> Engine:
+            return partial(
+                run_all, [self._fold(consumer, name, healths[name]) for name, consumer in engines.items()]
+            )
+
+        return Component(kind, FOLDS[kind], healths, start)
+
+    async def listen(self, stop: asyncio.Event) -> None:
+        """Notify the workers of this process of changes, until `stop` is set."""
+        await _beside(partial(self._fleet.change_feed().listen, self._waiters), stop)
+
+    def _fold(self, consumer: FoldConsumer[Any], name: str, health: Health) -> Engine:
+        context, store = self._context(name, consumer.name, health), self._fleet.store(consumer.name)
+        observer = self._observer(consumer.name)
+
+        def make() -> FoldEngine[Any]:
+            queues = Queues(self._fleet.bus, self._fleet.topics, self._fleet.all_roles())
+            create = queues.create_for if consumer.name == ORCHESTRATOR else None
+            return FoldEngine(consumer, context, store, observer=observer, before_write=create)
+
+        return partial(_restarting, name, make, health, self._fleet.redact)
+
+    def _observer(self, name: str) -> Observer[Any] | None:
+        """Return the observer of the fold of this name, if it has one."""
+        if name == WORKSPACES:
+            return ChangePublisher(self._fleet.change_feed().publish)
+        if name == Detector.name:
+            return self._gates
+        return self._jobs if name == ORCHESTRATOR else None
+
+    async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
+        fleet, agent_id = self._fleet, f"{role}/{self._instance}"
+        if declared is not None:
+            # Raises now what is wrong with the role.
+            await asyncio.to_thread(check_role, declared, fleet.credentials)
+            await _check_models(declared, fleet)
+        chain, pause = self._chain(agent_id), Pause()
+
+        def handler() -> Handler:
+            handlers = Handlers(fleet, agent_id, self._waiters, lambda: health.is_broker_away)
+            if declared is None:
+                return handlers.for_service(role)
+            return handlers.for_agent(declared, chain, pause)
+
+        slots = declared.concurrency if declared is not None else SERVICE_SLOTS[role]
+        pool = self._pool(role, handler, slots, health, pause)
+        return partial(run_all, [pool, chain.watch, partial(announce, fleet, role)])
+
+    def _chain(self, agent_id: str) -> Chain:
+        """Return the safeguards around the model calls of a worker. Prompts and replies are kept if
+        wanted."""
+        fleet = self._fleet
+        return Chain(
+            fleet.redis,
+            fleet.redis_prefix,
+            self._models,
+            time.monotonic,
+            fleet.tracing,
+            JobBudgetLog(fleet.bus, fleet.codec, fleet.topics, fleet.jobs(), fleet.now, agent_id),
+            fleet.redact,
+            fleet.kept_prompts(),
+            fleet.now,
+        )
+
+    def _pool(
+        self, role: str, handler: Callable[[], Handler], slots: int, health: Health, pause: Pause
+    ) -> Engine:
+        fleet, context = self._fleet, self._context(role, f"worker.{role}", health)
+        attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
+        leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
+        topic, grace = fleet.topics.tasks(role), fleet.settings.grace_seconds
+        # On its user's own machine the whole fleet stops, and that user waits for it.
+        pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
+        limits = PoolLimits(slots=slots, grace_seconds=grace, pause_seconds=pause_seconds)
+
+        def make() -> PoolEngine:
+            return PoolEngine(
+                handler(), context, topic, attempts, leases, limits, fleet.redact, self._hurry, pause.hold
+            )
+
+        return partial(_restarting, role, make, health, fleet.redact)
+
+    def _context(self, name: str, group: str, health: Health) -> EngineContext:
+        """Return the surroundings of an engine whose metrics have this name."""
+        fleet = self._fleet
+        return EngineContext(
+            bus=fleet.bus,
+            codec=fleet.codec,
+            group=fleet.topics.group(group),
+            instance=self._instance,
+            dead_letters=fleet.topics.dead_letters,
+            now=fleet.now,
+            metrics=EngineMetrics(self._families, name),
+            health=health,
+            tracing=fleet.tracing,
+        )
+
+
+def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
+    """Return the folds of a component's engines, by the name in their metrics."""
+    codec, topics = fleet.codec, fleet.topics
+    if kind == "orchestrator":
+        submissions = Submissions(codec, topics, fleet.roles)
+        return {kind: Orchestrator(codec, topics), f"{kind}.{submissions.name}": submissions}
+    if kind == "detector":
+        return {kind: Detector(codec, topics)}
+    folds = WorkspaceProjector(codec, topics), ResultIndex(codec, topics), JobProjector(codec, topics)
+    return {f"{kind}.{fold.name}": fold for fold in folds}
+
+
+def _role(fleet: Fleet, role: str) -> Role:
+    try:
+        return fleet.roles[role]
+    except KeyError:
+        known = ", ".join(fleet.all_roles())
+        raise BadInput("role", f"unknown role {role!r}", f"Use one of: {known}") from None
+
+
+async def _check_models(role: Role, fleet: Fleet) -> None:
+    """Check that the servers of a role know its keys and models; log if that can't be checked.
+
+    Raises:
+        BadInput: one does not.
+    """
+    for found in (await check_models([role], fleet.credentials))[role.name]:
+        if found.bad is not None:
+            raise found.bad
+        if found.note:
+            logger.warning("can't check whether %s knows key and model: %s", found.server, found.note)
+
+
+async def run_all(engines: Sequence[Engine], stop: asyncio.Event) -> None:
+    """Run engines side by side. If one ends, the others are stopped; all have ended when this returns."""
+
+    async def one(engine: Engine) -> None:
+        try:
+            await engine(stop)
+        finally:
+            stop.set()
+
+    for outcome in await asyncio.gather(*map(one, engines), return_exceptions=True):
+        if outcome is not None:
+            raise outcome
+
+
+async def _beside(work: Callable[[], Awaitable[None]], stop: asyncio.Event) -> None:
+    """Run endless work until `stop` is set."""
+    running, stopped = asyncio.ensure_future(work()), asyncio.ensure_future(stop.wait())
+    both: set[asyncio.Future[Any]] = {running, stopped}
+    try:
+        await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for one in both:
+            one.cancel()
+        await asyncio.wait(both)
+    if not running.cancelled():
+        running.result()
+
+
+async def _restarting(
+    name: str,
+    make: Callable[[], FoldEngine[Any] | PoolEngine],
+    health: Health,
+    redact: Redact,
+    stop: asyncio.Event,
+) -> None:
+    """Run an engine, and restart it when it lost its place: fenced, or its state or broker gone."""
+    failures = 0
+    while not stop.is_set():
+        began = time.monotonic()
+        try:
+            await make().run(stop)
+            return
+        except (BusError, Unavailable, RedisError, OSError) as error:
+            failures = 1 if time.monotonic() - began > max(RESTART_SECONDS) else failures + 1
+            pause = pause_after(failures, RESTART_SECONDS)
+            logger.warning("restarting %s in %.1f s: %s", name, pause, error)
+            health.interrupted(redact(str(error) or type(error).__name__))
+        await sleep_unless(stop, pause)

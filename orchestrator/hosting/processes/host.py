@@ -1,0 +1,144 @@
+"""Runs the components of one process.
+
+A component that fails is restarted after a pause that grows while it does not hold, and the others go on. If
+no other runs, its error ends the process: whoever supervises that starts a new one.
+"""
+
+import asyncio
+import gc
+import logging
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from codeconvoy.orchestrator.fleet.logs import COMPONENT
+from codeconvoy.orchestrator.hosting.processes.components import Component, Engine
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.workers.backoff import pause_after, sleep_unless
+from codeconvoy.workers.redact import Redact
+
+RESTART_SECONDS = (0.5, 30.0)
+"""First and longest pause before a component is restarted."""
+HOLDS_SECONDS = 60.0
+"""A component that ran so long has held: its next pause is the shortest again."""
+COLLECT_AFTER = (50_000, 20, 100)
+"""Python's cyclic garbage collector: new objects, and collections of each younger generation."""
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class _Hosted:
+    """A component, and what became of it here."""
+
+    component: Component
+    engine: Engine | None = None
+    """The engine that was made and does not run yet."""
+    is_running: bool = False
+    """The component was made and has not failed since."""
+    stop: asyncio.Event = field(default_factory=asyncio.Event)
+    """The event that stops the current run. A component also stops its own engines if one of them fails."""
+    draining: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class Host:
+    """The components of one process."""
+
+    def __init__(
+        self,
+        components: Sequence[Component],
+        redact: Redact,
+        restart_seconds: tuple[float, float] = RESTART_SECONDS,
+    ) -> None:
+        self._hosted = [_Hosted(component) for component in components]
+        self._redact, self._restart_seconds = redact, restart_seconds
+
+    async def start(self) -> None:
+        """Start every component. `run` tries again to start those that fail.
+
+        Raises:
+            Exception: none can start; what kept the first one from it.
+        """
+        starts = (one.component.start() for one in self._hosted)
+        outcomes = await asyncio.gather(*starts, return_exceptions=True)
+        failures = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
+        if len(failures) == len(outcomes):
+            raise failures[0]
+        for one, outcome in zip(self._hosted, outcomes, strict=True):
+            if not isinstance(outcome, BaseException):
+                one.engine, one.is_running = outcome, True
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Keep all components running until asked to stop, then drain them stage by stage.
+
+        Raises:
+            Exception: the last one that ran has failed.
+        """
+        collect_rarely()
+        keepers = {
+            one.component.name: asyncio.create_task(self._keep(one), name=one.component.name)
+            for one in self._hosted
+        }
+        stopping = asyncio.create_task(stop.wait())
+        try:
+            # A keeper ends before it was told to only if its component's error is to end the process.
+            await asyncio.wait([stopping, *keepers.values()], return_when=asyncio.FIRST_COMPLETED)
+            for stage in sorted({one.component.stage for one in self._hosted}):
+                drained = [one for one in self._hosted if one.component.stage == stage]
+                for one in drained:
+                    one.draining.set()
+                    one.stop.set()
+                await asyncio.wait([keepers[one.component.name] for one in drained])
+        finally:
+            for task in (stopping, *keepers.values()):
+                task.cancel()
+        for keeper in keepers.values():
+            keeper.result()
+
+    async def _keep(self, one: _Hosted) -> None:
+        """Run a component, and restart it whenever it fails, until it is draining."""
+        name = one.component.name
+        COMPONENT.set(name)
+        failures = 0
+        while not one.draining.is_set():
+            began = time.monotonic()
+            try:
+                await self._run_once(one)
+            except Exception as error:
+                others = (other for other in self._hosted if other is not one)
+                if one.draining.is_set() or not any(other.is_running for other in others):
+                    raise
+                failures = 1 if time.monotonic() - began >= HOLDS_SECONDS else failures + 1
+                pause = pause_after(failures, self._restart_seconds)
+                reason = self._redact(_reason(error))
+                for health in one.component.healths.values():
+                    health.failure = f"failed: {reason}"
+                # An error that is raised on purpose names its cause; of any other the stack is needed.
+                stack = None if isinstance(error, ConvoyError) else error
+                logger.error("%s failed, restarting in %.1f s: %s", name, pause, reason, exc_info=stack)
+                await sleep_unless(one.draining, pause)
+
+    async def _run_once(self, one: _Hosted) -> None:
+        """Run a component from its start to its end."""
+        engine, one.engine = one.engine or await one.component.start(), None
+        one.stop = asyncio.Event()
+        if one.draining.is_set():
+            return
+        for health in one.component.healths.values():
+            health.started()
+        one.is_running = True
+        try:
+            await engine(one.stop)
+        finally:
+            one.is_running = False
+
+
+def _reason(error: Exception) -> str:
+    return str(error) if isinstance(error, ConvoyError) else f"{type(error).__name__}: {error}"
+
+
+def collect_rarely() -> None:
+    """Make Python's garbage collector run rarely. The states in memory are many, live long, and hold no
+    cycles: scanning them at Python's usual rate takes a third of a projector's time."""
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(*COLLECT_AFTER)

@@ -1,0 +1,101 @@
+"""Serves /metrics, /healthz and /livez of a process, on one thread."""
+
+import json
+import logging
+import socket
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, generate_latest
+
+from codeconvoy.orchestrator.hosting.processes.components import Component
+from codeconvoy.schemas.errors import Unavailable
+
+REQUEST_SECONDS = 5.0
+"""A client that sends nothing for so long is hung up on."""
+logger = logging.getLogger(__name__)
+
+
+class StatusServer:
+    """Serves `/metrics` (Prometheus' text format), `/healthz` (200, or 503 if any component is not healthy;
+    JSON with the reasons), and `/livez` (the same, but 503 only if one hangs, which a restart ends)."""
+
+    def __init__(
+        self, registry: CollectorRegistry, components: Sequence[Component], host: str, port: int
+    ) -> None:
+        """Listen at `port` of `host`; 0 is a free one.
+
+        Raises:
+            Unavailable: the port is taken.
+        """
+        text = "Seconds since the component last made progress, or had nothing to do"
+        age = Gauge("convoy_progress_age_seconds", text, ["component"], registry=registry)
+        text = "1 while the component makes progress, else 0"
+        healthy = Gauge("convoy_healthy", text, ["component"], registry=registry)
+        for one in components:
+            age.labels(one.name).set_function(partial(_progress_age, one))
+            healthy.labels(one.name).set_function(partial(_is_healthy, one))
+        handler = type("_Bound", (_Handler,), {"registry": registry, "components": components})
+        try:
+            self._server = ThreadingHTTPServer((host, port), handler)
+        except OSError as error:
+            reason = f"port {port} can't be used: {error.strerror}"
+            raise Unavailable("metrics", reason, "Give another --metrics-port (0: a free one)") from error
+        self.port = int(self._server.server_address[1])
+        self._thread = threading.Thread(target=self._server.serve_forever, name="status", daemon=True)
+        self._thread.start()
+
+    def close(self) -> None:
+        """Stop listening."""
+        with suppress(OSError):  # not every system can
+            self._server.socket.shutdown(socket.SHUT_RDWR)  # wakes its thread, which looks twice a second
+        self._server.shutdown()
+        self._server.server_close()
+        self._thread.join()
+
+
+def _progress_age(component: Component) -> float:
+    return max(health.progress_age for health in component.healths.values())
+
+
+def _is_healthy(component: Component) -> float:
+    return float(not any(health.obstacles() for health in component.healths.values()))
+
+
+class _Handler(BaseHTTPRequestHandler):
+    """Answers one request."""
+
+    registry: CollectorRegistry
+    components: Sequence[Component]
+    timeout = REQUEST_SECONDS
+
+    def do_GET(self) -> None:
+        """Answer a path."""
+        match path := self.path.partition("?")[0]:
+            case "/metrics":
+                self._answer(HTTPStatus.OK, CONTENT_TYPE_LATEST, generate_latest(self.registry))
+            case "/healthz" | "/livez":
+                problems = [problem for one in self.components for problem in one.problems()]
+                hanging = [one.name for one in self.components if one.is_hanging]
+                is_bad = hanging if path == "/livez" else problems
+                status = HTTPStatus.SERVICE_UNAVAILABLE if is_bad else HTTPStatus.OK
+                body = {"healthy": not problems, "problems": problems, "hanging": hanging}
+                self._answer(status, "application/json", json.dumps(body).encode() + b"\n")
+            case _:
+                self._answer(HTTPStatus.NOT_FOUND, "text/plain", b"There are /metrics, /healthz and /livez\n")
+
+    def _answer(self, status: HTTPStatus, kind: str, body: bytes) -> None:
+        self.send_response(status)
+        self.send_header("Content-Type", kind)
+        self.send_header("Content-Length", str(len(body)))
+        with suppress(ConnectionError):  # the client has gone, which is worth no traceback
+            self.end_headers()
+            self.wfile.write(body)
+
+    def log_message(self, format: str, *args: object) -> None:
+        """Requests are worth a line for debugging only."""
+        logger.debug(format, *args)

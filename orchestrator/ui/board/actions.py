@@ -1,0 +1,143 @@
+"""The forms of the board. Each calls an action, as the command line does, and is safe to send twice."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.rescue import rescue
+from codeconvoy.orchestrator.actions.resolve import resolve
+from codeconvoy.orchestrator.actions.retry import retry
+from codeconvoy.orchestrator.actions.submit import preview, submit
+from codeconvoy.orchestrator.actions.tell import tell
+from codeconvoy.orchestrator.actions.vote import cast_vote
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find_conflict, version_of
+from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form
+from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_url, task_url
+from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.views.conflict_sides import Side
+from codeconvoy.orchestrator.views.lookup import latest_retry
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import JobSpec
+
+
+@dataclass(frozen=True, slots=True)
+class ActionResult:
+    """What an action has done, and the page that shows it."""
+
+    message: str
+    url: str
+    leaves_page: bool = False
+    """The browser goes to that page. Otherwise the page with the form shows the result, too."""
+
+
+Action = Callable[[Visit, Form], Awaitable[ActionResult]]
+
+
+async def start_job(visit: Visit, form: Form) -> ActionResult:
+    """Start a job of goals, as `convoy run GOAL…` does."""
+    spec = await asyncio.to_thread(job_of_form, form, visit.fleet)
+    # The form holds a random field, so only a repetition has the same key.
+    return await _start(visit, spec, "Started.", ids.derived("board", repr(sorted(form.fields.items()))))
+
+
+async def cancel_job(visit: Visit, form: Form) -> ActionResult:
+    """Cancel a job, as `convoy cancel` does."""
+    job = await visit.job()
+    if job.ended:
+        return ActionResult(f"The job has ended already: {job.status}.", job_url(job.job_id))
+    if not job.is_cancel_requested:
+        await cancel(visit.fleet, job.job_id, user_name(), form.text("reason"))
+    return ActionResult("Cancelling. What has landed stays on the branch.", job_url(job.job_id))
+
+
+async def retry_job(visit: Visit, form: Form) -> ActionResult:
+    """Continue the unfinished tasks of a job, as `convoy retry` does."""
+    job = await visit.job()
+    if (latest := latest_retry(job, await visit.jobs())).job_id != job.job_id:
+        return ActionResult("This job continues it already.", job_url(latest.job_id), leaves_page=True)
+    if (spec := (await retry(visit.fleet, job, form.amount("budget"))).successor) is None:
+        remedy = "Only a job that has ended with work left can be retried"
+        raise BadInput("job", f"it is {job.status}", remedy)
+    return await _start(visit, spec, "A new job continues the unfinished tasks.")
+
+
+async def send_message(visit: Visit, form: Form) -> ActionResult:
+    """Send a message or an answer to an agent, as `convoy tell` and `convoy answer` do."""
+    _, shown = await visit.task()
+    text, seen, question = form.text("text"), form.number("seen"), form.number("question")
+    told = await tell(
+        visit.fleet, shown.task.task_id, text, is_answer=bool(question), seen=seen, question=question
+    )
+    continued = "A new job continues the task."
+    if told.follow_up is not None:
+        return await _start(visit, told.follow_up, continued)
+    if told.taken_by != told.job.job_id:
+        return ActionResult(continued, job_url(told.taken_by), leaves_page=True)
+    return ActionResult(
+        "This message was sent already." if told.is_repeated else "Sent.", task_url(told.task)
+    )
+
+
+async def vote(visit: Visit, form: Form) -> ActionResult:
+    """Decide a split vote, as `convoy approve` and `convoy reject` do."""
+    job, state = await visit.task()
+    approved = form.choice("vote", ("approve", "reject")) == "approve"
+    if not state.status.is_open:
+        raise BadInput("vote", "it is decided already", "The task's page shows all votes")
+    await cast_vote(visit.fleet, job, state, approved=approved, comment=form.text("comment"))
+    return ActionResult("Approved." if approved else "Rejected.", job_url(job.job_id))
+
+
+async def rescue_draft(visit: Visit, form: Form) -> ActionResult:
+    """Propose the edits of a failed or cancelled task, as `convoy task rescue` does."""
+    _, state = await visit.task()
+    done, workspace = await rescue(visit.fleet, state), state.task.workspace
+    if done.answer.kind is AnswerKind.SENT_BACK and not done.answer.check_output:
+        return ActionResult(
+            "The draft has a conflict.", conflict_url(workspace, done.task_id), leaves_page=True
+        )
+    return _landed("draft", workspace, done.answer, done.published)
+
+
+async def resolve_conflict(visit: Visit, form: Form) -> ActionResult:
+    """Resolve a conflict, as `convoy conflicts resolve` does."""
+    opened, fleet = await find_conflict(visit), visit.fleet
+    if form.text("version") != version_of(opened):
+        reason = "its files have changed since the page was loaded"
+        raise BadInput("conflict", reason, "Nothing was resolved. Copy your edits, and reload the page")
+    side = form.choice("take", ("ours", "theirs", "edited"))
+    edited = partial(edited_content, opened, form, fleet.redact)
+    resolved = await resolve(
+        fleet, opened, edited if side == "edited" else Side(side), force=form.has("force")
+    )
+    conflict, answer = opened.conflict, resolved.answer
+    if conflict.job_id and resolved.is_accepted:
+        message = f"Resolved: {answer.reason}." if answer.reason else "Resolved."
+        return ActionResult(message, job_url(conflict.job_id), leaves_page=True)
+    return _landed("resolution", conflict.workspace, answer, resolved.published)
+
+
+def _landed(what: str, workspace: str, answer: Answer, published: str) -> ActionResult:
+    if answer.kind is not AnswerKind.LANDED:
+        reason = f"it has not landed: {answer.reason}\n{answer.check_output}".strip()
+        raise BadInput(what, reason, "Nothing was changed")
+    url = change_url(workspace, answer.change) if answer.change else "/"
+    return ActionResult(f"Landed, {published}.", url, leaves_page=True)
+
+
+async def _start(visit: Visit, spec: JobSpec, message: str, key: str = "") -> ActionResult:
+    fleet = visit.fleet
+    # Somebody is watching, so the job waits for answers as it does at a terminal.
+    spec = replace(spec, human=replace(spec.human, at_terminal=True))
+    looked = await asyncio.to_thread(preview, spec, fleet.roles, fleet.cache)
+    await asyncio.to_thread(visit.options.provide_workers, looked.spec)
+    job_id = await submit(fleet, looked.submitted, key=key)
+    return ActionResult(message, job_url(job_id), leaves_page=True)

@@ -1,0 +1,45 @@
+"""Serves a board beside another command. Until its first visitor, it is a sleeping thread."""
+
+import asyncio
+import select
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from codeconvoy.orchestrator.ui.board.address import BoardOptions
+
+STOP_SECONDS = 15.0
+
+
+@contextmanager
+def in_background(options: BoardOptions) -> Iterator[None]:
+    """Serve a board until the block ends."""
+    ours, theirs = socket.socketpair()
+    thread = threading.Thread(target=_serve_on_demand, args=(options, theirs), name="board", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        ours.close()
+        thread.join(STOP_SECONDS)
+
+
+def _serve_on_demand(options: BoardOptions, owner: socket.socket) -> None:
+    """Wait for the first connection, and then serve until the other end of `owner` is closed."""
+
+    async def run() -> None:
+        from codeconvoy.orchestrator.ui.board.server import serve  # slow to import
+
+        loop, stop = asyncio.get_running_loop(), asyncio.Event()
+
+        def end() -> None:
+            loop.remove_reader(owner)
+            stop.set()
+
+        loop.add_reader(owner, end)
+        await serve(options, stop)
+
+    with owner:
+        if owner not in select.select([options.listener, owner], [], [])[0]:
+            asyncio.run(run())

@@ -1,0 +1,174 @@
+"""Connects the board to its fleet while somebody is looking, and caches what it has read."""
+
+import asyncio
+import os
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, replace
+from typing import Any, TypeVar
+
+from cachetools import LRUCache
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.connection import Connection, check_partitions, connect, find_connection
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.board.timelines import Timelines
+from codeconvoy.schemas.errors import ConvoyError, Unavailable
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.runtime.bus.scope import ScopedBus
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.store.partition_state import LIVE
+
+IDLE_SECONDS = 30.0
+"""After this time without a visitor, the connections are closed."""
+PROBE_SECONDS = 2.0
+SILENT_SECONDS = 6.0
+"""After this time without an answer, the broker is reported as unavailable."""
+MAX_CACHED = 200
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ProjectionOffsets:
+    """How far the projections have read each partition. If they are the same, nothing has happened."""
+
+    jobs: tuple[int, ...]
+    workspaces: tuple[int, ...]
+    results: tuple[int, ...]
+
+
+class FleetSession:
+    """One connection to a fleet. All that it caches can be read again."""
+
+    def __init__(self, fleet: Fleet) -> None:
+        self.fleet, self.timelines = fleet, Timelines(fleet)
+        self._stores = [fleet.store(name) for name in (JOBS, WORKSPACES, RESULTS)]
+        self._cache = LRUCache[Hashable, tuple[Hashable, Any]](MAX_CACHED)
+        self._broker_error: ConvoyError | None = None
+        self._asked_at: float | None = None
+        self._probing = asyncio.create_task(self._probe_broker())
+
+    async def offsets(self) -> ProjectionOffsets:
+        """Read how far the projections are.
+
+        Raises:
+            Unavailable: Redis can't be reached, or a projection is incomplete.
+        """
+        wanted, found = dict.fromkeys(range(self.fleet.topics.partitions), (LIVE,)), []
+        for store in self._stores:
+            loaded = (await store.load_all(wanted)).values()
+            if any(one.fields[0] is None for one in loaded):
+                remedy = "If this lasts, check that a projector runs: `convoy doctor`"
+                raise self.broker_error or Unavailable("Redis", "the logs are being folded into it", remedy)
+            found.append(tuple(one.offset for one in loaded))
+        return ProjectionOffsets(*found)
+
+    @property
+    def broker_error(self) -> ConvoyError | None:
+        """Why the broker can't be used now; None if it can."""
+        if self._asked_at is not None and time.monotonic() - self._asked_at > SILENT_SECONDS:
+            return self._broker_error or Unavailable("Kafka", "it does not answer", "Check that it runs")
+        return self._broker_error
+
+    def check_broker(self) -> None:
+        """Fail at once if the broker is known to be away. One that is only slow is waited for.
+
+        Raises:
+            ConvoyError: the last probe has failed.
+        """
+        if self._broker_error is not None:
+            raise self._broker_error.with_traceback(None)
+
+    async def jobs(self, offsets: ProjectionOffsets) -> Sequence[JobState]:
+        """Return all jobs, the latest first."""
+        return await self.cached("jobs", offsets.jobs, self.fleet.jobs().jobs)
+
+    async def cached(self, name: Hashable, version: Hashable, read: Callable[[], Awaitable[T]]) -> T:
+        """Return what `read` returns. It is called again only for another version."""
+        known = self._cache.get(name)
+        value: T = known[1] if known is not None and known[0] == version else await read()
+        self._cache[name] = version, value
+        return value
+
+    async def close(self) -> None:
+        """Stop all background work."""
+        self._probing.cancel()
+        self.timelines.cancel()
+
+    async def _probe_broker(self) -> None:
+        while True:
+            self._asked_at = time.monotonic()
+            try:
+                await check_partitions(self.fleet.bus, self.fleet.topics)
+                self._broker_error = None
+            except ConvoyError as error:
+                self._broker_error = error
+            self._asked_at = None
+            await asyncio.sleep(PROBE_SECONDS)
+
+
+class FleetAccess:
+    """Opens a session for the first visitor, and closes it after the last one."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._open: tuple[Connection, FleetSession] | None = None
+        self._stack, self._lock = AsyncExitStack(), asyncio.Lock()
+        self._visitors, self._used_at = 0, 0.0
+        self._closing: asyncio.Task[None] | None = None
+
+    @asynccontextmanager
+    async def session(self) -> AsyncIterator[FleetSession]:
+        """Use the fleet that the settings name now: a local one has other ports after a restart.
+
+        Raises:
+            ConvoyError: there is none, or Redis has failed.
+        """
+        self._visitors += 1
+        try:
+            yield await self._connect()
+        except RedisError as error:
+            raise redis_unavailable(error) from error
+        finally:
+            self._visitors -= 1
+            self._used_at = time.monotonic()
+            if self._closing is None or self._closing.done():
+                self._closing = asyncio.create_task(self._close_when_idle())
+
+    async def close(self) -> None:
+        """Close the session."""
+        self._open = None
+        await self._stack.pop_all().aclose()
+
+    async def _connect(self) -> FleetSession:
+        async with self._lock:
+            connection = find_connection(self._settings)
+            if self._open is None or self._open[0] != connection:
+                await self.close()
+                session = FleetSession(
+                    await self._stack.enter_async_context(connect(self._settings, os.environ))
+                )
+                self._stack.push_async_callback(session.close)
+                self._open = connection, session
+            return self._open[1]
+
+    async def _close_when_idle(self) -> None:
+        while self._open is not None:
+            await asyncio.sleep(IDLE_SECONDS / 2)
+            if not self._visitors and time.monotonic() - self._used_at > IDLE_SECONDS:
+                await self.close()
+
+
+@asynccontextmanager
+async def scoped(fleet: Fleet) -> AsyncIterator[Fleet]:
+    """Yield the fleet for one operation. Operations leave the clients that they open to their caller."""
+    bus = ScopedBus(fleet.bus)
+    try:
+        yield replace(fleet, bus=bus)
+    finally:
+        await asyncio.shield(bus.close())

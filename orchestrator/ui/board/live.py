@@ -1,0 +1,130 @@
+"""Keeps an open page up to date, with server-sent events.
+
+page       the page's title and content, whenever they differ from the last ones
+problem    why the fleet can't be reached; empty when it can again
+stopped    the board ends
+"""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
+from aiohttp import web
+
+from codeconvoy.orchestrator.ui.board.fleet_access import FleetAccess, ProjectionOffsets
+from codeconvoy.orchestrator.ui.board.rendering import Renderer, digest_of
+from codeconvoy.orchestrator.ui.board.text import displayed
+from codeconvoy.orchestrator.ui.board.visit import PageView
+from codeconvoy.schemas.errors import ConvoyError, Unavailable
+from codeconvoy.workers.backoff import sleep_unless
+
+POLL_SECONDS = 0.25
+RETRY_SECONDS = 1.0
+KEEP_ALIVE_SECONDS = 15.0
+"""Proxies close a connection that is silent for long."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rendered:
+    """A view, or the view of the error that it has raised."""
+
+    view: PageView
+    offsets: ProjectionOffsets | None
+    """The offsets from before the view was read; None if they could not be read."""
+    error: ConvoyError | None = None
+
+
+def describe(error: ConvoyError) -> str:
+    """Return an error as sentences."""
+    text = str(error)
+    return f"{text[:1].upper()}{text[1:].rstrip('.')}." if isinstance(error, Unavailable) else f"{text}."
+
+
+class LivePage:
+    """The stream of one open page."""
+
+    def __init__(
+        self,
+        request: web.Request,
+        render: Callable[[], Awaitable[Rendered]],
+        renderer: Renderer,
+        access: FleetAccess,
+    ) -> None:
+        self._request, self._render, self._renderer, self._access = request, render, renderer, access
+        self._response = web.StreamResponse(
+            headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}
+        )
+        self._sent: dict[str, object] = {}
+        self._last: Rendered | None = None
+        self._next_at = self._due_at = self._written_at = 0.0
+        """The earliest and the latest time of the next rendering, and the time of the last write."""
+
+    async def stream(self, stop: asyncio.Event) -> web.StreamResponse:
+        """Send updates until the browser leaves or the board stops."""
+        await self._response.prepare(self._request)
+        updating: asyncio.Task[None] | None = None
+        try:
+            with suppress(ConnectionError):
+                await self._write(b"retry: 1000\n\n")
+                while not stop.is_set() and self._request.transport is not None:
+                    offsets, problem = await self._look()
+                    await self._send(
+                        "problem", displayed(describe(problem), self._renderer.redact) if problem else ""
+                    )
+                    # In a task of its own, since a view that waits for Kafka must not delay the news of that.
+                    if updating is not None and updating.done():
+                        updating = updating.result()
+                    if updating is None and offsets is not None and self._is_due(offsets):
+                        updating = asyncio.create_task(self._update())
+                    if time.monotonic() - self._written_at > KEEP_ALIVE_SECONDS:
+                        await self._write(b":\n\n")
+                    await sleep_unless(stop, POLL_SECONDS if offsets else RETRY_SECONDS)
+                if stop.is_set():
+                    await (
+                        self._update()
+                    )  # a command's board stops with its job, whose end is still to be shown
+                    await self._send("stopped", True)
+        finally:
+            if updating is not None and not updating.cancel():
+                updating.exception()  # a write to the same closed connection
+        return self._response
+
+    async def _look(self) -> tuple[ProjectionOffsets | None, ConvoyError | None]:
+        try:
+            async with self._access.session() as session:
+                error = self._last.error if self._last else None
+                problem = session.broker_error or (error if isinstance(error, Unavailable) else None)
+                return await session.offsets(), problem
+        except ConvoyError as error:
+            return None, error
+
+    def _is_due(self, offsets: ProjectionOffsets) -> bool:
+        last, now = self._last, time.monotonic()
+        has_news = last is None or (last.view.follows_logs and last.offsets != offsets)
+        return now >= (self._next_at if has_news else self._due_at)
+
+    async def _update(self) -> None:
+        began = time.monotonic()
+        self._last = last = await self._render()
+        if isinstance(last.error, Unavailable):  # the page keeps what it shows
+            self._next_at = self._due_at = time.monotonic() + RETRY_SECONDS
+            return
+        html = self._renderer.content(last.view)
+        page = {"title": self._renderer.title(last.view), "html": html, "digest": digest_of(html)}
+        # A page that is slow to render rests as long, so that it never takes a whole core.
+        now = time.monotonic()
+        self._next_at = now + min(now - began, RETRY_SECONDS)
+        self._due_at = max(self._next_at, now + last.view.refresh_seconds)
+        await self._send("page", page)
+
+    async def _send(self, event: str, value: object) -> None:
+        if self._sent.get(event) != value:
+            self._sent[event] = value
+            await self._write(b"event: %s\ndata: %s\n\n" % (event.encode(), msgspec.json.encode(value)))
+
+    async def _write(self, data: bytes) -> None:
+        self._written_at = time.monotonic()
+        await self._response.write(data)

@@ -1,0 +1,48 @@
+"""The page of a change: who has made it, why, at what cost, and its diff."""
+
+from collections.abc import Sequence
+
+from codeconvoy.orchestrator.ui.board.diffs import FileDiff, ShownDiff, fold_diffs, split_diff
+from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
+from codeconvoy.orchestrator.views.history.changes import diff_of_change
+from codeconvoy.schemas.events import Usage
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+
+async def show(visit: Visit) -> PageView:
+    """Read the page of a change."""
+    fleet, workspace, number = visit.fleet, visit.given["workspace"], visit.number("change")
+    found = await fleet.workspaces().changes(workspace, max(0, number - 1), number)
+    if not found:
+        raise NotFound("change", f"workspace {workspace!r} has no change {number}", "A job's page lists them")
+    (change,) = found
+
+    async def read_usage() -> Usage | None:
+        record = await fleet.records().proposal(workspace, change.offset)
+        return record.payload.usage if record is not None and isinstance(record.payload, Proposed) else None
+
+    job = await fleet.jobs().job(change.job_id) if change.job_id else None
+    values = {
+        "workspace": workspace,
+        "change": change,
+        "job": job,
+        "state": job.tasks.get(change.task_id) if job else None,
+        "usage": await visit.from_log(("usage", workspace, number), change.offset, read_usage),
+        "files": shown_diffs(visit, await read_diff(visit, workspace, change)),
+    }
+    return PageView("change.html", f"Change {number}", values, follows_logs=False)
+
+
+async def read_diff(visit: Visit, workspace: str, change: Change) -> Sequence[FileDiff]:
+    """Return the diff of a change."""
+
+    async def read() -> Sequence[FileDiff]:
+        return split_diff(await diff_of_change(visit.fleet.files(), workspace, change))
+
+    return await visit.from_log(("diff", workspace, change.number), change.offset, read)
+
+
+def shown_diffs(visit: Visit, files: Sequence[FileDiff]) -> Sequence[ShownDiff]:
+    """Fold a diff, except for the file that the URL opens."""
+    return fold_diffs(files, visit.fleet.redact, visit.given.get("file", ""), visit.number("part", 1))

@@ -1,0 +1,141 @@
+"""The page of a conflict: both sides with their purposes, and an editor for the result."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.ui.board.diffs import ShownDiff, file_diff
+from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.pages.change import shown_diffs
+from codeconvoy.orchestrator.ui.board.text import displayed
+from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
+from codeconvoy.orchestrator.views.conflict_sides import (
+    LoadedConflict,
+    Side,
+    deleted_by,
+    load_conflict,
+    purpose_of,
+    side_diffs,
+)
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution, conflict_of, conflicts_without_job
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.merge.standalone import mark_conflicts
+from codeconvoy.workers.merge.three_way import Clash
+from codeconvoy.workers.redact import Redact
+
+MAX_EDITED_BYTES = 1_000_000
+CONTEXT_LINES = 3
+
+
+@dataclass(frozen=True, slots=True)
+class ShownClash:
+    """A file that both sides have changed."""
+
+    clash: Clash
+    deleted_by: Side | None
+    sides: dict[Side, Sequence[ShownDiff]]
+    text: str
+    """Both sides between git's markers."""
+    obstacle: str
+    """Why it can't be edited in a browser; empty if it can."""
+
+
+async def show(visit: Visit) -> PageView:
+    """Read the page of a conflict."""
+    opened, jobs = await find_conflict(visit), await visit.jobs()
+    conflict, paths = opened.conflict, {clash.path for clash in opened.merged.clashes}
+    since = await visit.fleet.workspaces().changes(
+        conflict.workspace, opened.proposed.snapshot, opened.sides.now.number
+    )
+    changes = [change for change in since if any(file.path in paths for file in change.files)]
+    tasks = {task_id: state for job in jobs for task_id, state in job.tasks.items()}
+    clashes = [await asyncio.to_thread(_shown, visit, opened, clash) for clash in opened.merged.clashes]
+    values = {
+        "conflict": conflict,
+        "proposed": opened.proposed,
+        "purpose": purpose_of(opened),
+        "state": tasks.get(conflict.task_id),
+        "ours": [(change, tasks.get(change.task_id)) for change in changes],
+        "clashes": clashes,
+        "can_edit": bool(clashes) and not any(one.obstacle for one in clashes),
+        "version": version_of(opened),
+    }
+    return PageView("conflict.html", "Conflict", values)
+
+
+async def find_conflict(visit: Visit) -> LoadedConflict:
+    """Read the conflict that the URL names.
+
+    Raises:
+        NotFound: no such conflict waits for a person.
+    """
+    fleet, workspace, task_id = visit.fleet, visit.given["workspace"], visit.given["task"]
+    states = ((job, job.tasks.get(task_id)) for job in await visit.jobs())
+    waiting = [
+        conflict_of(job, state) for job, state in states if state is not None and awaits_resolution(state)
+    ]
+    for conflict in waiting or await conflicts_without_job(fleet):
+        if (conflict.workspace, conflict.task_id) == (workspace, task_id):
+            view = await fleet.workspaces().view(workspace)
+            log = reader_of(fleet)
+            read = partial(load_conflict, log, fleet, conflict)
+            return await visit.from_log(("conflict", task_id), (conflict, view and view.changes), read)
+    raise NotFound("conflict", "it does not wait for a person", "It may be resolved already")
+
+
+def version_of(opened: LoadedConflict) -> str:
+    """Identify what a person has seen of a conflict. Changes of other files don't matter."""
+    entries = [(clash.path, opened.sides.ours.get(clash.path)) for clash in opened.merged.clashes]
+    return ids.derived("conflict", opened.conflict.round, repr(entries))
+
+
+def edited_content(opened: LoadedConflict, form: Form, redact: Redact, clash: Clash) -> bytes:
+    """Return the content that a form has for a file, with the file's own line ends.
+
+    Raises:
+        BadInput: the form lacks it, or the file can't be edited in a browser.
+    """
+    name = f"file-{opened.merged.clashes.index(clash)}"
+    if obstacle := _obstacle(clash, redact) or ("" if form.has(name) else "the form has no content for it"):
+        raise BadInput(clash.path, obstacle, "Take one side, or use `convoy conflicts resolve`")
+    return form.text(name).replace("\n", "\r\n" if b"\r\n" in _both_sides(clash) else "\n").encode()
+
+
+def _shown(visit: Visit, opened: LoadedConflict, clash: Clash) -> ShownClash:
+    sides = {
+        side: shown_diffs(visit, [file_diff(clash.path, "".join(f"{line}\n" for line in lines))])
+        for side, lines in side_diffs(clash, CONTEXT_LINES)
+    }
+    obstacle = _obstacle(clash, visit.fleet.redact)
+    text = "" if obstacle else _marked(clash).decode()
+    return ShownClash(clash, deleted_by(opened, clash), sides, text, obstacle)
+
+
+def _marked(clash: Clash) -> bytes:
+    sides = clash.sides
+    return mark_conflicts(sides.base, sides.ours or b"", sides.theirs or b"") if sides else b""
+
+
+def _both_sides(clash: Clash) -> bytes:
+    """Return both versions, to look at their line ends: git's markers may have others."""
+    return (clash.sides.ours or b"") + (clash.sides.theirs or b"") if clash.sides else b""
+
+
+def _obstacle(clash: Clash, redact: Redact) -> str:
+    """Return why a file would not come back from a browser as it is; empty if it would."""
+    if clash.sides is None:
+        return "it can't be merged line by line"
+    if max(len(side or b"") for side in clash.sides) > MAX_EDITED_BYTES:
+        return f"it has more than {MAX_EDITED_BYTES:,} bytes"
+    try:
+        text = _both_sides(clash).decode()
+    except UnicodeDecodeError:
+        return "it is not UTF-8"
+    if displayed(text, redact) != text:
+        return "it holds a secret or control characters"
+    if "\r" in text and not text.count("\r") == text.count("\r\n") == text.count("\n"):
+        return "it has mixed line ends"
+    return ""

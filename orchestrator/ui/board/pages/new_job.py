@@ -1,0 +1,90 @@
+"""The form that starts a job, with the defaults of convoy.toml."""
+
+import asyncio
+import math
+import re
+import uuid
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
+from codeconvoy.orchestrator.actions.project.goals import StartingPoint, Warn, find_start, job_of_goals
+from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.ui.board.forms import Form
+from codeconvoy.orchestrator.ui.board.text import displayed
+from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import MAX_PARALLEL, AcceptSpec, JobSpec
+from codeconvoy.schemas.roles import RoleKind
+from codeconvoy.schemas.votes import PERSON
+
+_SEPARATOR = re.compile(r"^---[ \t]*$", re.MULTILINE)
+
+
+async def show(visit: Visit) -> PageView:
+    """Read the project in the board's working directory."""
+    fleet, warnings = visit.fleet, list[str]()
+    values: Mapping[str, Any]
+    try:
+        file, start, defaults = await asyncio.to_thread(_read_project, fleet, warnings.append, False)
+    except BadInput as bad:
+        values = {"obstacle": str(bad)}
+    else:
+        agents = [
+            name for name, role in fleet.roles.items() if not role.needs_path and role.kind is RoleKind.EDIT
+        ]
+        reviewers = [name for name, role in fleet.roles.items() if role.kind is RoleKind.REVIEW]
+        values = {
+            "obstacle": "",
+            "file": file,
+            "start": start,
+            "defaults": defaults,
+            "uncommitted": warnings[:1],
+            "agents": list(dict.fromkeys((*defaults.agents, *agents))),
+            "reviewers": [*agents, *reviewers],
+            "running": await running_workers(fleet, (*agents, *reviewers)),
+            "max_parallel": MAX_PARALLEL,
+            "nonce": uuid.uuid4().hex,
+        }
+    return PageView("new_job.html", "New job", values, refresh_seconds=math.inf, follows_logs=False)
+
+
+def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
+    """Return the job that the form asks for. A field that is not sent has its default.
+
+    Raises:
+        BadInput: a field is wrong, or there is no repository.
+    """
+    goals = [goal.strip() for goal in _SEPARATOR.split(form.text("goals")) if goal.strip()]
+    if not goals:
+        raise BadInput("goals", "there is none", "Give each agent something to do")
+    if not (agents := tuple(form.fields.get("agent", ()))):
+        raise BadInput("agents", "none is chosen", "Choose at least one")
+    _, start, defaults = _read_project(
+        fleet, lambda warning: None, form.has("uncommitted")
+    )  # the form has warned
+    # The form shows a command without its secrets, so an unchanged one is taken from the file.
+    commands = {
+        name: form.text(name)
+        for name in ("check", "prepare")
+        if form.has(name) and form.text(name) != displayed(getattr(defaults, name), fleet.redact)
+    }
+    parallel = form.number("parallel") if form.has("parallel") else None
+    chosen = defaults.overridden(agent=agents, budget=form.amount("budget"), parallel=parallel, **commands)
+    reviewers = tuple(form.fields.get("reviewer", ()))
+    accept = AcceptSpec(reviewers=reviewers, arbiter=PERSON if len(reviewers) > 1 else "")
+    return replace(job_of_goals(start, chosen, goals, plan=form.has("plan")), accept=accept)
+
+
+def _read_project(
+    fleet: Fleet, warn: Warn, include_uncommitted: bool
+) -> tuple[Path | None, StartingPoint, JobDefaults]:
+    here = Path.cwd()
+    start = find_start(fleet.cache, "HEAD", warn, include_uncommitted=include_uncommitted)
+    file, defaults = find_defaults(here, find_root(here))
+    return file, start, defaults.moved(file.parent if file else here, start.path)

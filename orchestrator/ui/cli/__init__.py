@@ -1,0 +1,127 @@
+"""The command line: `convoy`, the one program of codeconvoy. `command_table.py` lists its commands."""
+
+import gc
+import io
+import logging
+import os
+import sys
+import traceback
+import warnings
+from collections.abc import Iterable, Sequence
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.fleet.logs import kafka_client
+from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
+from codeconvoy.orchestrator.ui.cli.help_values import NamedValues
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+
+EXIT_CODES: tuple[tuple[type[ConvoyError], int], ...] = ((BadInput, 2), (Unavailable, 3), (ConvoyError, 1))
+"""The exit code of an error is that of the first class that matches."""
+INTERRUPTED = 130
+
+
+def _show_version(wanted: bool) -> None:
+    if wanted:
+        from importlib.metadata import version
+
+        sys.stdout.write(f"convoy {version('codeconvoy')}\n")
+        raise typer.Exit
+
+
+def convoy(
+    show_version: Annotated[
+        bool, typer.Option("--version", callback=_show_version, is_eager=True, help="Show the version.")
+    ] = False,
+) -> None:
+    """Run many coding agents on one git repository, and get one branch with everybody's work.
+
+    In a git repository, run a job file, or give goals to coding agents:
+
+    ```sh
+    convoy run job.yaml
+    convoy run --agent claude-code "Add type hints to storage"
+    ```
+    """
+
+
+def commands_for(arguments: Sequence[str]) -> Sequence[str]:
+    """Return the commands that a command line needs. Importing all would take longer than most commands."""
+    first = arguments[0] if arguments else ""
+    if first == "--version":
+        return ()
+    return (first,) if first in COMMANDS else tuple(COMMANDS)
+
+
+def make_app(names: Iterable[str] = tuple(COMMANDS)) -> typer.Typer:
+    """Return the command line with these commands."""
+    app = typer.Typer(
+        name="convoy",
+        cls=NamedValues,
+        no_args_is_help=True,
+        pretty_exceptions_enable=False,
+        rich_markup_mode="markdown",
+    )
+    app.callback()(convoy)
+    for name in names:
+        COMMANDS[name].add_to(app, name)
+    return app
+
+
+def report(error: ConvoyError) -> int:
+    """Print an error to stderr, without secrets. Returns the exit code."""
+    from codeconvoy.orchestrator.fleet.connection import find_redactor
+    from codeconvoy.orchestrator.fleet.wording import plain
+    from codeconvoy.orchestrator.ui.cli.common import stderr
+
+    redact = find_redactor(os.environ)
+
+    lines = [f"Error: {error}"]
+    match error:
+        case BadInput(field=name, reason=reason, remedy=remedy):
+            lines = [f"Error: {name}: {reason}", f"Remedy: {remedy}"]
+        case Unavailable(service=name, reason=reason, remedy=remedy):
+            lines = [f"Error: {name}: {reason}", f"Remedy: {remedy}"]
+    for line in lines:
+        stderr().print(plain(redact(line)))
+    return next(code for kind, code in EXIT_CODES if isinstance(error, kind))
+
+
+def report_bug(error: Exception) -> int:
+    """Print the traceback of an unexpected error to stderr, without secrets. Returns the exit code."""
+    from codeconvoy.orchestrator.fleet.connection import find_redactor
+
+    sys.stderr.write(find_redactor(os.environ)("".join(traceback.format_exception(error))))
+    return 1
+
+
+def set_up_output() -> None:
+    """Set up stdout, stderr and the log of the Kafka client."""
+    # If the broker is unavailable, the error that is raised has the reason. The processes of a fleet,
+    # which have a log, turn the client's messages on again.
+    kafka_client().setLevel(logging.CRITICAL)
+    if not sys.warnoptions:  # Python would hide that a plug-in imports a module by its old name
+        warnings.filterwarnings("default", r"codeconvoy\.", DeprecationWarning)
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            # A path or a model's reply may have characters that the terminal's encoding lacks.
+            stream.reconfigure(errors="backslashreplace")
+
+
+def main() -> None:
+    """Run a command. Errors that are expected become a message and an exit code, never a traceback; what
+    a traceback of any other shows holds no secrets."""
+    set_up_output()
+    try:
+        gc.disable()  # loading modules leaves no garbage, and looking for it takes a tenth of the time
+        app = make_app(commands_for(sys.argv[1:]))
+        gc.freeze()
+        gc.enable()
+        app()
+    except ConvoyError as error:
+        sys.exit(report(error))
+    except KeyboardInterrupt:
+        sys.exit(INTERRUPTED)
+    except Exception as error:
+        raise SystemExit(report_bug(error)) from error

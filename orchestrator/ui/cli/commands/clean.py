@@ -1,0 +1,136 @@
+"""`convoy clean`: shows what data and caches take, and removes what no open job needs."""
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+from rich.filesize import decimal
+
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, foreign_history, is_up, locked_data
+from codeconvoy.orchestrator.hosting.local.disk_use import (
+    CacheNeeds,
+    cached_entries,
+    clean_cache,
+    measure,
+    needs_of,
+    parts_of,
+    remove_logs,
+)
+from codeconvoy.orchestrator.hosting.local.leases import has_fleet, has_history
+from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_note,
+    print_table,
+    with_fleet,
+)
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.isolation.checkouts.prepared_cache import PreparedCache
+from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over
+
+
+def clean(
+    history: Annotated[
+        bool,
+        typer.Option("--history", help="Also erase all jobs, drafts and prompts of the local fleet."),
+    ] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the sizes, and remove nothing.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Show what the fleet's data and the caches take, and remove what no open job needs.
+
+    The next job makes the caches again. Your repository and its branches are never touched.
+
+    ```sh
+    convoy clean --dry-run
+    convoy clean
+    convoy clean --history
+    ```
+    """
+    settings = load_settings()
+    parts = parts_of(settings.data, settings.cache)
+    before = [measure(part.paths) for part in parts]
+    if not dry_run:
+        _remove(settings, history=history, is_confirmed=yes)
+    after = before if dry_run else [measure(part.paths) for part in parts]
+    rows = [(part, max(0, was - now), now) for part, was, now in zip(parts, before, after, strict=True)]
+    if output is Output.JSON:
+        print_json(
+            [
+                {"name": part.name, "paths": list(map(str, part.paths)), "removed_bytes": gone, "bytes": left}
+                for part, gone, left in rows
+            ]
+        )
+        return
+    print_table(
+        ("what", "takes", "removed", "where"),
+        [
+            (one.name, decimal(left), decimal(gone), ", ".join(map(str, one.paths)))
+            for one, gone, left in rows
+        ],
+    )
+    if after[0] and not history:
+        print_note("The history of jobs is removed only by `convoy clean --history`.")
+
+
+def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
+    data, cache = settings.data, settings.cache
+    if history:
+        _check_history(settings)
+    jobs = _read_jobs(settings)
+    if history:
+        _confirm_history(jobs, is_confirmed)
+        with only_here(data):  # it also ends a broker that a killed fleet has left running
+            for name in HISTORY:
+                discard_tree(data / name)
+        jobs = ()
+    if jobs is None:
+        # Without the jobs, remove only what is certain to be made again.
+        clean_cache(cache, CacheNeeds(since=0))
+        if (cache / "prepared").is_dir():
+            PreparedCache(cache / "prepared", 0).remove_unused(float("inf"))
+        return
+    clean_cache(cache, needs_of(jobs, data, cache))
+    if data.is_dir() and not is_up(data):
+        with locked_data(data):
+            remove_left_over([data])
+            remove_logs(data)
+    if kept := cached_entries(cache):
+        print_note(f"Kept {counted(len(kept), 'cached folder')} for open jobs and running fleets.")
+
+
+def _read_jobs(settings: Settings) -> Sequence[JobState] | None:
+    """Return all jobs; None if the fleet can't list them, as on a full disk."""
+    if not (has_fleet(settings) or has_history(settings)):
+        return ()
+    try:
+        return with_fleet(lambda fleet: fleet.jobs().jobs())
+    except (ConvoyError, OSError) as error:
+        print_note(f"Warning: the open jobs are unknown, since the fleet can't list them: {error}")
+        return None
+
+
+def _check_history(settings: Settings) -> None:
+    if is_up(settings.data):
+        raise BadInput("--history", f"a fleet is running in {settings.data}", "Stop it: convoy down")
+    is_in_docker = (settings.data / "kafka").is_dir() and not (settings.data / "kafka" / "logs").is_dir()
+    if settings.kafka or is_in_docker:
+        remedy = "Erase it there: convoy forget WORKSPACE --topics"
+        raise BadInput("--history", "it is on a broker that keeps no data in this directory", remedy)
+    if path := foreign_history(settings.data):
+        raise BadInput("--history", f"it would remove {path}, which no fleet has written", "Move that away")
+
+
+def _confirm_history(jobs: Sequence[JobState] | None, is_confirmed: bool) -> None:
+    if job := next((job for job in jobs or () if not job.ended), None):
+        remedy = f"End it, which publishes its work: convoy cancel {job.job_id}"
+        raise BadInput("--history", f"job {job.job_id} is open", remedy)
+    if not is_confirmed and jobs != ():
+        what = "all jobs" if jobs is None else counted(len(jobs), "job")
+        typer.confirm(f"Erase {what}, with drafts and unpublished work, for good?", abort=True, err=True)

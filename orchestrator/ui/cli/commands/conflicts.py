@@ -1,0 +1,246 @@
+"""`convoy conflicts`: lists, shows and resolves conflicts that wait for a person."""
+
+import os
+import subprocess
+import tempfile
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Annotated, Any, TypeVar
+
+import typer
+
+from codeconvoy.orchestrator.actions.resolutions import Choice
+from codeconvoy.orchestrator.actions.resolve import Resolved, resolve
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    first_line,
+    not_empty,
+    print_json,
+    print_table,
+    stdout,
+    when,
+    with_fleet,
+)
+from codeconvoy.orchestrator.views.conflict_sides import (
+    LoadedConflict,
+    Side,
+    deleted_by,
+    load_conflict,
+    purpose_of,
+    side_diffs,
+)
+from codeconvoy.orchestrator.views.conflicts import OpenConflict, find_conflict, open_conflicts
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.standalone import merge_files
+from codeconvoy.workers.merge.three_way import Clash
+
+ConflictArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="CONFLICT",
+        help="A file, or the first characters of a task's id.",
+        callback=not_empty("CONFLICT", "`convoy conflicts list` shows files and tasks"),
+    ),
+]
+OnlyIn = Annotated[
+    str | None, typer.Option("-w", "--workspace", metavar="NAME", help="Look only in this workspace.")
+]
+FILES_SHOWN = 3
+T = TypeVar("T")
+
+
+def list_conflicts(output: OutputOption = Output.TEXT) -> None:
+    """List the conflicts that wait for a person.
+
+    ```sh
+    convoy conflicts list
+    ```
+    """
+    found = with_fleet(open_conflicts)
+    if output is Output.JSON:
+        print_json([conflict_json(conflict) for conflict in found])
+        return
+    if not found:
+        stdout().print("No conflict waits for a person.")
+        return
+    rows = [
+        (
+            one.task_id[:SHORT_ID],
+            one.workspace,
+            plain(files_of(one)),
+            when(one.deadline) if one.deadline else "-",
+            plain(first_line(one.reason)),
+        )
+        for one in found
+    ]
+    print_table(("task", "workspace", "file", "until", "reason"), rows)
+
+
+def files_of(conflict: OpenConflict) -> str:
+    """Name the files of a conflict in a few words."""
+    if conflict.path or not conflict.job_id:
+        return conflict.path or "a commit"
+    return first_names(conflict.files, FILES_SHOWN)
+
+
+def conflict_json(conflict: OpenConflict) -> dict[str, Any]:
+    """Return an open conflict as plain values."""
+    names = ("workspace", "job_id", "task_id", "round", "path", "files", "deadline", "reason")
+    return {name: getattr(conflict, name) for name in names}
+
+
+def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspace: OnlyIn = None) -> None:
+    """Show a conflict: what both sides have changed.
+
+    ```sh
+    convoy conflicts show src/app.py
+    ```
+    """
+
+    async def work(fleet: Fleet, opened: LoadedConflict) -> LoadedConflict:
+        return opened
+
+    opened = _with_conflict(conflict, workspace, work)
+    clashes = opened.merged.clashes
+    if output is Output.JSON:
+        files = [
+            {"path": clash.path, "reason": clash.reason, "diffs": dict(side_diffs(clash))}
+            for clash in clashes
+        ]
+        print_json(conflict_json(opened.conflict) | {"summary": opened.proposed.summary, "files": files})
+        return
+    console, proposed = stdout(), opened.proposed
+    console.print(plain(f"task {opened.conflict.task_id} in {opened.conflict.workspace}"))
+    console.print(plain(f"theirs: {proposed.role} ({proposed.agent_id}): {purpose_of(opened)}"))
+    console.print(f"ours: the workspace after change {opened.sides.now.number}")
+    if not clashes:
+        console.print("Nothing clashes any more: `convoy conflicts resolve --take theirs` merges it.")
+    for clash in clashes:
+        console.print(plain(f"\n{clash.path}: {clash.reason}"))
+        if side := deleted_by(opened, clash):
+            console.print(f"{side} deleted or renamed it: --take {side} leaves it so")
+        for side, lines in side_diffs(clash):
+            console.print(f"--- {side}")
+            for line in lines:
+                console.print(plain(line), style=_STYLES.get(line[:1], ""))
+
+
+_STYLES = {"+": "green", "-": "red", "@": "cyan"}
+
+
+def resolve_conflict(
+    conflict: ConflictArgument,
+    side: Annotated[
+        Side | None,
+        typer.Option(
+            "--take",
+            help="Which side wins on lines that both have changed: ours (the workspace) or theirs.",
+        ),
+    ] = None,
+    content: Annotated[Path | None, typer.Option("--file", help="Use the content of this file.")] = None,
+    merge_tool: Annotated[
+        str,
+        typer.Option(
+            help="Run this command for each file, with the files BASE, LOCAL, REMOTE and MERGED in its "
+            "environment; take MERGED if it exits with 0."
+        ),
+    ] = "",
+    workspace: OnlyIn = None,
+    force: Annotated[bool, typer.Option("--force", help="Accept a result that doesn't parse.")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Resolve a conflict.
+
+    The exit code is 0 if your resolution has landed, else 1.
+
+    ```sh
+    convoy conflicts resolve src/app.py --take theirs
+    convoy conflicts resolve src/app.py --merge-tool 'vim -d "$LOCAL" "$MERGED" "$REMOTE"'
+    ```
+    """
+    if sum((side is not None, content is not None, bool(merge_tool))) != 1:
+        raise BadInput("resolve", "one answer is needed", "Give --take, --file or --merge-tool")
+
+    async def work(fleet: Fleet, opened: LoadedConflict) -> Resolved:
+        resolution = side or (_file_choice(opened, content) if content else _tool_choice(merge_tool))
+        return await resolve(fleet, opened, resolution, force=force)
+
+    resolved = _with_conflict(conflict, workspace, work)
+    answer, published = resolved.answer, resolved.published
+    if output is Output.JSON:
+        values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
+        print_json(values | {"published": published})
+    else:
+        more = f": {answer.reason}" if answer.reason else f": the workspace is at change {answer.change}"
+        stdout().print(
+            plain(f"{answer.kind}{more}" + (f", {published}" if published else "")), soft_wrap=True
+        )
+    raise typer.Exit(0 if resolved.is_accepted else 1)
+
+
+def _with_conflict(
+    wanted: str, workspace: str | None, work: Callable[[Fleet, LoadedConflict], Awaitable[T]]
+) -> T:
+    """Find a conflict, read it, and do something with it."""
+
+    async def run(fleet: Fleet) -> T:
+        found = [one for one in await open_conflicts(fleet) if workspace in (None, one.workspace)]
+        chosen = find_conflict(found, wanted)
+        return await work(fleet, await load_conflict(reader_of(fleet), fleet, chosen))
+
+    return with_fleet(run, writes=True)
+
+
+def _file_choice(opened: LoadedConflict, file: Path) -> Choice:
+    """Return a choice that gives the content of a file.
+
+    Raises:
+        BadInput: it can't be read, or several files clash.
+    """
+    if len(opened.merged.clashes) > 1:
+        names = ", ".join(clash.path for clash in opened.merged.clashes)
+        raise BadInput("--file", f"several files clash: {names}", "Use --merge-tool or --take")
+    try:
+        content = file.read_bytes()
+    except OSError as error:
+        raise BadInput("--file", f"{file} can't be read: {error.strerror}", "Check the path") from error
+    return lambda _: content
+
+
+def _tool_choice(command: str) -> Choice:
+    def choice(clash: Clash) -> bytes:
+        assert clash.sides is not None, "checked before anybody is asked"
+        return run_merge_tool(clash.path, clash.sides, command)
+
+    return choice
+
+
+def run_merge_tool(path: str, sides: Sides, command: str) -> bytes:
+    """Run the user's merge tool, and return its result. MERGED begins as git's merge, with markers.
+
+    Raises:
+        BadInput: the tool failed.
+    """
+    local, remote = sides.ours or b"", sides.theirs or b""
+    contents = {
+        "BASE": sides.base or b"",
+        "LOCAL": local,
+        "REMOTE": remote,
+        "MERGED": merge_files(sides.base, local, remote, path).content,
+    }
+    with tempfile.TemporaryDirectory(prefix="convoy-resolve-") as directory:
+        files = {name: Path(directory) / f"{name}-{Path(path).name}" for name in contents}
+        for name, data in contents.items():
+            files[name].write_bytes(data)
+        environment = os.environ | {name: str(file) for name, file in files.items()}
+        # The user's own command, in the user's own shell, as git runs it. It has the terminal.
+        done = subprocess.run(command, shell=True, env=environment, check=False)
+        if done.returncode != 0:
+            raise BadInput("--merge-tool", f"it ended with {done.returncode}", "Nothing was resolved")
+        return files["MERGED"].read_bytes()

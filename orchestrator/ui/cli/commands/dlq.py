@@ -1,0 +1,155 @@
+"""`convoy dlq`: lists, shows and puts back dead letters, and skips records."""
+
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.admin.operations.dead_letters import Letter, letters, retry, skip
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_table,
+    stderr,
+    stdout,
+    with_fleet,
+)
+from codeconvoy.schemas.errors import BadInput
+
+SHOWN_BYTES = 2_000
+
+LetterId = Annotated[str, typer.Argument(metavar="ID", help="PARTITION/OFFSET, as in `convoy dlq list`.")]
+
+
+def list_letters(
+    everything: Annotated[bool, typer.Option("--all", help="Also those that were retried.")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """List the dead letters that were not retried yet.
+
+    ```sh
+    convoy dlq list -o json
+    ```
+    """
+    found = [each for each in with_fleet(letters).values() if everything or not each.retried_to]
+    if output is Output.JSON:
+        print_json([as_json(each) for each in found])
+        return
+    if not found:
+        stdout().print("No dead letters.")
+        return
+    rows = []
+    for each in found:
+        told = each.told
+        when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(told.timestamp / 1000))
+        origin = f"{told.topic}/{told.partition}/{told.offset}"
+        back = "put back" if each.retried_to else ""
+        rows.append((each.id, origin, told.reason, str(told.attempts), when, plain(each.key), back))
+    print_table(("id", "from", "reason", "attempts", "when", "key", ""), rows)
+
+
+def show_letter(
+    letter: LetterId,
+    raw: Annotated[bool, typer.Option("--raw", help="Print only the record, byte for byte.")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Show a dead letter: its origin, its reason and its bytes.
+
+    ```sh
+    convoy dlq show 3/17
+    convoy dlq show 3/17 --raw > record.bin
+    ```
+    """
+    found = pick(with_fleet(letters), [letter])[0]
+    if raw:
+        sys.stdout.buffer.write(found.value)
+        return
+    if output is Output.JSON:
+        print_json(as_json(found) | {"value": found.value})
+        return
+    told, console = found.told, stdout()
+    for name, value in (
+        ("from", f"{told.topic}/{told.partition}, offset {told.offset}"),
+        ("key", found.key),
+        ("reason", told.reason),
+        ("detail", told.detail),
+        ("attempts", str(told.attempts)),
+        ("given up by", told.service),
+        ("put back to", found.retried_to),
+        ("bytes", f"{len(found.value)}, as Python shows them:"),
+        ("", repr(found.value[:SHOWN_BYTES])),
+    ):
+        if value:
+            console.print(f"{name:<13}{plain(value)}", soft_wrap=True)
+
+
+def retry_letters(
+    chosen: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="ID…", help="PARTITION/OFFSET, as `convoy dlq list` shows them."),
+    ] = None,
+    everything: Annotated[bool, typer.Option("--all", help="All that were not retried yet.")] = False,
+) -> None:
+    """Write dead letters back to their topics, so that they are handled again.
+
+    ```sh
+    convoy dlq retry 3/17 3/18
+    convoy dlq retry --all
+    ```
+    """
+    if bool(chosen) == everything:
+        raise BadInput("ID", "give ids or --all, one of them", "`convoy dlq list` shows the ids")
+
+    async def work(fleet: Fleet) -> Sequence[Letter]:
+        found = await letters(fleet)
+        wanted = pick(found, chosen) if chosen else [x for x in found.values() if not x.retried_to]
+        await retry(fleet, wanted)
+        return wanted
+
+    done = with_fleet(work)
+    if not done:
+        stderr().print("There is nothing to put back: all dead letters were, or there are none.")
+    for each in done:
+        stdout().print(f"{each.id} is back on {each.told.topic}/{each.told.partition}")
+
+
+def skip_record(
+    topic: Annotated[str, typer.Argument(help="The topic, with its prefix.")],
+    partition: Annotated[int, typer.Argument(min=0)],
+    offset: Annotated[int, typer.Argument(min=0)],
+    yes: Annotated[bool, typer.Option("--yes", help="Don't ask for confirmation.")] = False,
+) -> None:
+    """Skip a record that stops its partition, because this version doesn't know its schema.
+
+    An upgrade loses nothing. Skipping loses the record for good, for all processes.
+
+    ```sh
+    convoy dlq skip convoy.events 3 1042
+    ```
+    """
+    if not yes:
+        typer.confirm(f"Skip {topic}/{partition}/{offset} for good?", abort=True, err=True)
+    with_fleet(lambda fleet: skip(fleet, topic, partition, offset))
+    stdout().print(f"{topic}/{partition}/{offset} is skipped; stopped partitions go on in a moment.")
+
+
+def pick(found: Mapping[str, Letter], wanted: Sequence[str]) -> list[Letter]:
+    """Return the dead letters with these ids.
+
+    Raises:
+        BadInput: there is no such letter.
+    """
+    for each in wanted:
+        if each not in found:
+            raise BadInput("ID", f"there is no dead letter {each!r}", "`convoy dlq list --all` shows them")
+    return [found[each] for each in wanted]
+
+
+def as_json(letter: Letter) -> dict[str, object]:
+    """Return a dead letter as plain values, without its bytes."""
+    return {"id": letter.id, "key": plain(letter.key), "retried_to": letter.retried_to, "letter": letter.told}

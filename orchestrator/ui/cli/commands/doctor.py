@@ -1,0 +1,96 @@
+"""`convoy doctor` and `convoy roles`: whether a fleet can work here."""
+
+import asyncio
+import os
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.admin.operations.doctor import ability, examine
+from codeconvoy.orchestrator.admin.operations.findings import Grade
+from codeconvoy.orchestrator.fleet.connection import roles_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, print_table, stdout
+
+MARKS = {Grade.GOOD: "ok ", Grade.NOTE: "note", Grade.BAD: "BAD"}
+STYLES = {Grade.GOOD: "green", Grade.NOTE: "yellow", Grade.BAD: "red"}
+
+
+def doctor(
+    processes: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[PROCESS]...",
+            help="What this user of Kafka is to run, as for `convoy acl`. Default: everything.",
+        ),
+    ] = None,
+    call_models: Annotated[
+        bool, typer.Option("--call-models", help="Send each model a short request, which costs a few tokens.")
+    ] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Check what a fleet needs on this machine.
+
+    Each problem is listed with its remedy. The exit code is 1 if something is broken.
+
+    ```sh
+    convoy doctor
+    convoy doctor -o json | jq '.[] | select(.grade == "bad")'
+    ```
+    """
+    found = asyncio.run(examine(load_settings(), os.environ, processes or (), calls_models=call_models))
+    if output is Output.JSON:
+        print_json(found)
+    else:
+        console = stdout()
+        for finding in found:
+            line = f"{MARKS[finding.grade]:<5}{finding.what:<13} {plain(finding.says)}"
+            console.print(line, style=STYLES[finding.grade], soft_wrap=True)
+            if finding.remedy:
+                console.print(f"{'':<19}→ {plain(finding.remedy)}", soft_wrap=True)
+    if any(finding.grade is Grade.BAD for finding in found):
+        raise typer.Exit(1)
+
+
+def roles(output: OutputOption = Output.TEXT) -> None:
+    """List the roles, and whether they can run on this machine.
+
+    ```sh
+    convoy roles
+    CONVOY_ROLES=roles.toml convoy roles -o json
+    ```
+    """
+    settings = load_settings()
+    known = roles_of(settings)
+    able = ability(known, settings, os.environ)
+    if output is Output.JSON:
+        print_json(
+            [
+                {
+                    "name": role.name,
+                    "kind": role.kind,
+                    "provider": role.provider,
+                    "model": role.model,
+                    "description": role.description,
+                    "concurrency": role.concurrency,
+                    "can_run": why is None,
+                    "reason": why.reason if why else "",
+                    "remedy": why.remedy if why else "",
+                }
+                for role, why in ((known[name], why) for name, why in able.items())
+            ]
+        )
+        return
+    rows = [
+        (
+            name,
+            str(known[name].kind),
+            known[name].provider or "-",
+            known[name].model or "-",
+            plain(known[name].description),
+            "yes" if why is None else f"no: {plain(why.reason)}",
+        )
+        for name, why in able.items()
+    ]
+    print_table(("role", "kind", "provider", "model", "what it does", "can run"), rows)

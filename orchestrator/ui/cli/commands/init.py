@@ -1,0 +1,228 @@
+"""`convoy init`: detects a project's commands, tries them, and writes convoy.toml."""
+
+import asyncio
+import os
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.actions.project.defaults import (
+    FILE_NAME,
+    JobDefaults,
+    read_defaults,
+    render_defaults,
+)
+from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
+from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
+from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles, ProjectKind, Reporting
+from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.job_file.loading import check_reporting, problems, spec_of_goals
+from codeconvoy.orchestrator.ui.cli.arguments import (
+    AgentOption,
+    BudgetOption,
+    CheckOption,
+    CheckReportOption,
+    NoPreflightOption,
+    ParallelOption,
+    PrepareOption,
+    RecheckOption,
+    UncommittedOption,
+)
+from codeconvoy.orchestrator.ui.cli.command_text import printed_log, readable
+from codeconvoy.orchestrator.ui.cli.common import stderr, stdout
+from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hooks
+from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.roles.factory import check_declared
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
+from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, REPORT_REMEDY, run_preflight
+
+DEFAULT_BUDGET = 20.0
+"""The proposed budget of each job, in dollars."""
+_UNKNOWN = ProjectKind("", "", "")
+
+
+def init(
+    *,
+    agent: AgentOption = None,
+    prepare: PrepareOption = None,
+    check: CheckOption = None,
+    check_report: CheckReportOption = None,
+    recheck: RecheckOption = None,
+    budget: BudgetOption = None,
+    parallel: ParallelOption = None,
+    include_uncommitted: UncommittedOption = False,
+    no_preflight: NoPreflightOption = False,
+    force: Annotated[bool, typer.Option("--force", help="Replace an existing convoy.toml.")] = False,
+) -> None:
+    """Set up this project, so that `convoy run "GOAL"` needs no options.
+
+    Detects how the project is installed and tested, tries both commands in the sandbox, and writes them to
+    convoy.toml with an agent and a budget. Options override what is detected. No model is called.
+
+    ```sh
+    convoy init
+    convoy init --agent codex --check "make test"
+    ```
+    """
+    settings = load_settings()
+    start = starting_point(settings.cache, include_uncommitted=include_uncommitted)
+    path = start.path / FILE_NAME
+    if os.path.lexists(path) and not force:
+        raise BadInput(os.path.relpath(path), "it exists already", "Edit it, or replace it with --force")
+    roles = roles_of(settings)
+    agents = tuple(agent or [_choose_agent(settings, roles)])
+    budget = _choose_budget(agents, budget, roles)
+    tree = local_tree(settings, start.repository, start.ref)
+    found = _UNKNOWN
+    if prepare is None or check is None:
+        found = _detect(tree, start.directory, is_needed=prepare is None and check is None)
+    replaced = _read_replaced(path)
+    chosen = JobDefaults(prepare=found.prepare, check=found.check).overridden(
+        agent=agents if len(agents) > 1 else agents[0],
+        prepare=prepare,
+        check=check,
+        check_report=check_report,
+        recheck=recheck,
+        budget=budget,
+        parallel=parallel,
+        # No option could bring these back.
+        protect=replaced.protect,
+        services=replaced.services,
+        hooks=replaced.hooks,
+    )
+    trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
+    chosen = with_services_and_hooks(chosen, tree, start.directory, trial)
+    if not chosen.check:
+        stderr().print(
+            "Warning: there is no check, so the work of agents is not tested. Set one with --check"
+        )
+    without_report = chosen
+    if check is None and check_report is None and found.reporting is not None:
+        without_report = chosen.overridden(recheck="")
+        chosen = _with_report(chosen, found.reporting).overridden(recheck=recheck)
+    check_reporting(chosen.check, chosen.check_report, chosen.recheck, start.directory)
+    if not no_preflight and (chosen.prepare or chosen.check or chosen.services or chosen.hooks):
+        chosen = _try_commands(settings, tree, start.directory, chosen, without_report)
+    _write(path, render_defaults(chosen))
+    stdout().print('Next: convoy run "your first goal" "your second goal"')
+
+
+def _read_replaced(path: Path) -> JobDefaults:
+    """Return the defaults in the file that is replaced."""
+    try:
+        return read_defaults(path)
+    except BadInput:  # there is no such file, or it is replaced because it is invalid
+        return JobDefaults()
+
+
+def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:
+    """Return the first coding agent that can run here, or else the first one, with a warning."""
+    credentials = credentials_of(settings, roles, os.environ)
+    unusable: dict[str, BadInput] = {}
+    for role in (role for role in roles.values() if not role.needs_path):
+        try:
+            check_declared(role, credentials)
+        except BadInput as bad:
+            unusable[role.name] = bad
+        else:
+            return role.name
+    if not unusable:
+        raise BadInput("--agent", "no role is a coding agent", "Add one to the roles file (CONVOY_ROLES)")
+    name, why = next(iter(unusable.items()))
+    stderr().print(plain(f"Warning: no coding agent can run here yet (see `convoy roles`). {name}: {why}"))
+    return name
+
+
+def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[str, Role]) -> float:
+    """Check the agents and the budget as a job would. The default is dropped if it can't be enforced."""
+
+    def problem(usd: float) -> BadInput | None:
+        return next(problems(spec_of_goals(Path.cwd(), ["goal"] * len(agents), agents, usd=usd), roles), None)
+
+    if (bad := problem(0)) is not None:
+        raise BadInput("--agent", bad.reason, bad.remedy)
+    budget = DEFAULT_BUDGET if given is None else given
+    if (bad := problem(budget)) is None:
+        return budget
+    if given is not None:
+        raise BadInput("--budget", bad.reason, bad.remedy)
+    stderr().print(plain(f"Warning: jobs will have no budget: {bad.reason}"))
+    return 0.0
+
+
+def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> ProjectKind:
+    prefix = f"{directory}/" if directory else ""
+    paths = {path.removeprefix(prefix) for path in tree.files if path.startswith(prefix)}
+    kinds = detect_kinds(ProjectFiles(paths, lambda path: tree.contents.read(tree.files[prefix + path].blob)))
+    if not kinds and is_needed:
+        reason = "this folder has no committed manifest of Python, Node, Go, Rust, Maven, Gradle or CMake"
+        reason += ", and no Makefile with a target `test`"
+        raise BadInput("project", reason, "Run it in the project's folder, or give --prepare and --check")
+    if not kinds:
+        return _UNKNOWN
+    first, *others = kinds
+    stderr().print(f"Detected: {first.name}")
+    for kind in others:
+        commands = "; ".join(filter(None, (kind.prepare, kind.check)))
+        stderr().print(plain(f"Also found, and not set up: {kind.name} ({commands})"))
+    return first
+
+
+def _with_report(chosen: JobDefaults, found: Reporting) -> JobDefaults:
+    if found.program and not shutil.which(found.program):
+        stderr().print(f"Note: the check writes no test report, since {found.program} is not installed")
+        return chosen
+    return chosen.overridden(check=found.check, check_report=found.check_report, recheck=found.recheck)
+
+
+def _try_commands(
+    settings: Settings, tree: SnapshotTree, directory: str, chosen: JobDefaults, fallback: JobDefaults
+) -> JobDefaults:
+    """Return the chosen defaults if their commands work, or the fallback if only their report does not."""
+    setup = CheckSetup(
+        check=chosen.check,
+        prepare=chosen.prepare,
+        directory=directory,
+        check_report=chosen.check_report,
+        services=chosen.services,
+    )
+    commands = local_commands(settings, setup, printed_log())
+    result = asyncio.run(run_preflight(commands, tree))
+    if chosen != fallback and REPORT_REMEDY in result.remedy:
+        stderr().print("Note: the check wrote no test report. Trying it without one")
+        return _try_commands(settings, tree, directory, fallback, fallback)
+    if not result.executed:
+        remedy = (
+            f"{result.remedy}. Other commands can be given with --prepare and --check; "
+            "--no-preflight writes the file without trying them"
+        )
+        raise BadInput(f"{FILE_NAME} was not written", readable(result.reason), remedy)
+    hooks = HookRunner(chosen.hooks, commands, CHECK_SECONDS)
+    result = asyncio.run(with_hook_trial(result, hooks, tree))
+    stderr().print(plain(f"{'Preflight' if result.passed else 'Warning'}: {result.reason}"))
+    if result.remedy:
+        stderr().print(plain(f"{result.remedy}. `convoy shell` opens the same sandbox"))
+    return chosen
+
+
+def _write(path: Path, text: str) -> None:
+    """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
+    name, new = os.path.relpath(path), path.with_name(f".{path.name}.{os.getpid()}")
+    try:
+        with new.open("x", encoding="utf-8") as file:
+            file.write(text)
+        new.replace(path)
+    except (OSError, UnicodeError) as error:
+        new.unlink(missing_ok=True)
+        raise BadInput(name, f"it can't be written: {error}", "Check the folder and the options") from error
+    stdout().print(plain(f"Wrote {name}:\n\n{text}"), soft_wrap=True)

@@ -1,0 +1,115 @@
+"""`convoy state` and `convoy log`: a file at any moment, and what has happened to it."""
+
+import sys
+from collections.abc import Sequence
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.arguments import AtOption, WorkspaceOption
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    stdout,
+    text_json,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.terminal.file_events import describe
+from codeconvoy.orchestrator.views.history.history import (
+    change_at,
+    events_of,
+    locate,
+    versions_of,
+    with_contents,
+)
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import (
+    Event,
+)
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
+
+FileArgument = Annotated[str, typer.Argument(metavar="FILE", help="Path from the root of the repository.")]
+
+
+def state(
+    file: FileArgument,
+    workspace: WorkspaceOption = None,
+    at: AtOption = None,
+    raw: Annotated[bool, typer.Option("--raw", help="Print only the content, byte for byte.")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Show a file as it is now, or as it was.
+
+    ```sh
+    convoy state src/app.py
+    convoy state src/app.py --at 17 --raw > app.py
+    ```
+    """
+
+    async def work(fleet: Fleet) -> tuple[str, SeenFile]:
+        where, path = await locate(fleet.workspaces(), workspace, file)
+        number = await change_at(fleet.workspaces(), where, at)
+        last = (await versions_of(fleet, where, path, number))[-1]
+        return where, (await with_contents(fleet, where, [last]))[0]
+
+    where, found = with_fleet(work)
+    if output is Output.JSON:
+        print_json({"workspace": where, **state_json(found)})
+        return
+    if found.content is None and raw:
+        reason = f"{found.path} was deleted by change {found.change}"
+        raise BadInput("FILE", reason, "See it before that: --at CHANGE")
+    if not raw:
+        size = "deleted" if found.content is None else f"{len(found.content)} bytes"
+        since = f"since change {found.change}" if found.change else "as in the base commit"
+        stdout().print(plain(f"{found.path} in {where}: {size}, {since}\n"))
+    sys.stdout.buffer.write(found.content or b"")
+    sys.stdout.buffer.flush()
+
+
+def state_json(file: SeenFile) -> dict[str, Any]:
+    """Return a file as plain values."""
+    return {
+        "path": file.path,
+        "change": file.change,
+        "deleted": file.entry is None,
+        "blob": file.entry.blob if file.entry else None,
+        "mode": file.entry.mode if file.entry else None,
+        **text_json("content", file.content),
+    }
+
+
+def log(
+    file: FileArgument,
+    workspace: WorkspaceOption = None,
+    limit: Annotated[int, typer.Option("--limit", "-n", min=1, help="How many events to show.")] = 500,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """List the changes, conflicts, reviews and tests of a file.
+
+    ```sh
+    convoy log src/app.py
+    convoy log src/app.py -o json | jq -r '.[] | select(.event_type == "CONFLICT_RESOLVED") | .change'
+    ```
+    """
+
+    async def work(fleet: Fleet) -> Sequence[Event]:
+        where, path = await locate(fleet.workspaces(), workspace, file)
+        found = await events_of(reader_of(fleet), where, path)
+        if not found:
+            await versions_of(fleet, where, path, None)
+        return found
+
+    newest = with_fleet(work)[::-1][:limit]
+    if output is Output.JSON:
+        print_json([msgspec.to_builtins(event) for event in newest])
+        return
+    for event in newest:
+        stdout().print(plain(describe(event)))
+    if not newest:
+        stdout().print("No events: it is as in the base commit.")

@@ -1,0 +1,106 @@
+"""`convoy watch`, `convoy jobs` and `convoy cancel`."""
+
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.wording import duration, plain
+from codeconvoy.orchestrator.ui.cli.arguments import (
+    JobArgument,
+    JobId,
+)
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_table,
+    stderr,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
+from codeconvoy.orchestrator.ui.cli.watching import show_to_end, watch_job
+from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.cost import budget_line
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.titles import goal_of, short_goal
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+
+
+def watch(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
+    """Watch a job to its end.
+
+    The exit code is 0 if the job succeeded, else 1.
+
+    ```sh
+    convoy watch
+    convoy watch 5f0c -o json | jq .status
+    ```
+    """
+    watch_job(job, output)
+
+
+def jobs(output: OutputOption = Output.TEXT) -> None:
+    """List all jobs, the latest first.
+
+    ```sh
+    convoy jobs
+    convoy jobs -o json | jq '.[0].reason'
+    ```
+    """
+
+    async def work(fleet: Fleet) -> None:
+        found = [JobView(job) for job in await fleet.jobs().jobs()]
+        if output is Output.JSON:
+            print_json([job_json(view, now_ms()) for view in found])
+            return
+        length = unique_length([view.job.job_id for view in found])
+        rows = [_row(view, length) for view in found]
+        print_table(("job", "status", "elapsed", "changes", "conflicts", "spent", "goal"), rows)
+
+    with_fleet(work)
+
+
+def _row(view: JobView, id_length: int) -> tuple[str, ...]:
+    job = view.job
+    return (
+        job.job_id[:id_length],
+        str(job.status),
+        duration(view.elapsed_seconds(now_ms())),
+        str(job.tally.changes),
+        str(job.tally.conflicts),
+        budget_line(job) or "–",
+        plain(short_goal(goal_of(job.spec))) if job.spec else "",
+    )
+
+
+def cancel_job(
+    job: JobArgument,
+    reason: Annotated[str, typer.Option(help="The reason, which is stored with the job.")] = "",
+    no_wait: Annotated[bool, typer.Option("--no-wait", help="Don't wait until it has ended.")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Cancel a job. What has landed stays on its branch.
+
+    ```sh
+    convoy cancel 5f0c --reason "wrong branch"
+    ```
+    """
+
+    async def work(fleet: Fleet) -> JobState:
+        projection = fleet.jobs()
+        found = await find_job(projection, job)
+        if found.ended:
+            return found
+        await cancel(fleet, found.job_id, user_name(), reason)
+        return found if no_wait else await show_to_end(fleet, found.job_id, output)
+
+    ended = with_fleet(work, writes=True)
+    if ended.ended and ended.status is not JobStatus.CANCELLED:
+        when = "has ended with another status" if ended.is_cancel_requested else "had ended already"
+        stderr().print(f"The job {when}: {ended.status}")
+        raise typer.Exit(1)

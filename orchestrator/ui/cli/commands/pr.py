@@ -1,0 +1,298 @@
+"""`convoy pr fix`: gives the feedback on a pull request to the agents that wrote it."""
+
+import asyncio
+import math
+import os
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Annotated, Any, TypeVar
+
+import typer
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish
+from codeconvoy.orchestrator.actions.pull_requests.feedback import Feedback, read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.fixes import (
+    PullRequestWork,
+    find_workspace,
+    plan_fix,
+    read_work,
+)
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.connection import roles_of
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    not_empty,
+    print_json,
+    print_note,
+    stdout,
+    stored_fleet,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.pr_options import AllowCiOption, TrustOption
+from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
+from codeconvoy.workers.git.forge.api import SERVICE
+from codeconvoy.workers.git.forge.connect import open_forge, require_host
+from codeconvoy.workers.git.forge.hosts import ForgeHost
+from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState
+
+WATCH_USD = 10.0
+"""The budget of a watch whose job has none."""
+OUTAGE_SECONDS = 2 * 3_600.0
+"""How long a watch waits for the forge. GitHub's rate limit starts again after an hour."""
+
+T = TypeVar("T")
+
+
+def fix(
+    pull_request: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[PR]",
+            help="Its number or URL. Default: the latest.",
+            callback=not_empty("PR", "Give its number or URL"),
+        ),
+    ] = None,
+    watch: Annotated[bool, typer.Option("--watch", help="Go on until it is merged or closed.")] = False,
+    budget: Annotated[
+        float | None,
+        typer.Option(
+            min=0,
+            metavar="DOLLARS",
+            help="For all rounds; 0: no limit. Default: the job's again, else 10 for --watch.",
+        ),
+    ] = None,
+    rounds: Annotated[int, typer.Option(min=1, metavar="N", help="The most jobs that are started.")] = 5,
+    interval: Annotated[
+        float, typer.Option(min=1, max=3_600, metavar="SECONDS", help="Between two polls.")
+    ] = 30,
+    trust: TrustOption = None,
+    allow_ci_changes: AllowCiOption = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Have agents fix the review comments and failed CI results of a pull request.
+
+    A comment on a line goes to the agent that wrote the line, in its own conversation. The fix passes the
+    job's reviews and check, is pushed, and the comment gets a reply. Nothing is ever merged.
+
+    The exit code is 0 if nothing is left to fix or the pull request has ended, else 1.
+
+    ```sh
+    convoy pr fix
+    convoy pr fix 17 --watch --budget 20
+    ```
+    """
+    if not all(map(math.isfinite, (budget or 0, interval))):
+        raise BadInput("--budget" if math.isfinite(interval) else "--interval", "it is no number", "Give one")
+    with stored_fleet(writes=True):
+        work = with_fleet(lambda fleet: _find(fleet, pull_request))
+        usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)
+        host = require_host(work.link.repository, os.environ)
+        fixer = _Fixer(work, host, usd, rounds, tuple(trust or ()), allow_ci_changes, output)
+        if not watch:
+            fixer.fix_all()
+    if watch:  # a fleet on demand runs only while there is work
+        fixer.watch(interval)
+    fixer.report()
+
+
+async def _find(fleet: Fleet, wanted: str | None) -> PullRequestWork:
+    return await read_work(fleet, await find_workspace(fleet, wanted))
+
+
+def _default_budget(spec: JobSpec, *, is_watch: bool) -> float:
+    roles = roles_of(load_settings())
+    has_login = any("login" in roles[name].options for name in roles_asked(spec) if name in roles)
+    return spec.budget.usd or (WATCH_USD if is_watch and not has_login else 0.0)  # a login has no prices
+
+
+@dataclass(slots=True)
+class _Fixer:
+    """One run of the command."""
+
+    work: PullRequestWork
+    host: ForgeHost
+    usd: float
+    max_rounds: int
+    trusted: Sequence[str]
+    allow_ci_changes: bool
+    output: Output
+    state: PullRequestState = PullRequestState.OPEN
+    rounds: int = 0
+    spent: float = 0.0
+    replied: set[str] = field(default_factory=set)
+    stopped: str = ""
+    """Why feedback is left."""
+    has_failed: bool = False
+    _noted: set[str] = field(default_factory=set)
+    _cache: dict[str, Any] = field(default_factory=dict)
+
+    def watch(self, interval: float) -> None:
+        limit = f"up to {dollars(self.usd)}" if self.usd else "no budget"
+        limit += f", {counted(self.max_rounds, 'round')}"
+        print_note(f"Watching {self.work.link.url} every {interval:g} s: {limit}")
+        reached = time.monotonic()
+        while True:
+            pause = interval
+            try:
+                self.fix_all()
+                reached = time.monotonic()
+            except Unavailable as away:
+                if away.service != SERVICE or time.monotonic() - reached > OUTAGE_SECONDS:
+                    raise
+                pause = min(max(interval, away.retry_within or 0), OUTAGE_SECONDS)
+                print_note(f"{away.reason}. Trying again in {pause:.0f} s")
+            if self.stopped or self.state is not PullRequestState.OPEN:
+                self.has_failed = False  # each failure has its reply, and people have gone on from there
+                return
+            time.sleep(pause)
+
+    def fix_all(self) -> None:
+        """Handle the feedback that is there now."""
+        pull, items = self._ask(self._read)
+        if not items:
+            return
+        with stored_fleet(writes=True):
+            while items and not self.stopped:
+                items = self._reply(pull, items)
+                if items and not self.stopped:
+                    self._run_round(items)
+                    pull = self._ask(lambda forge: forge.pull_request(self.work.link.number))
+                    self.state = pull.state
+                    items = items if pull.state is PullRequestState.OPEN else []
+
+    def report(self) -> None:
+        """Print the outcome, and exit with 1 if feedback is left or a fix has failed."""
+        url = self.work.link.url
+        if self.output is Output.JSON:
+            print_json(
+                {
+                    "pull_request": url,
+                    "state": self.state,
+                    "rounds": self.rounds,
+                    "replies": len(self.replied),
+                    "spent_usd": self.spent if self.usd else None,
+                    "stopped": self.stopped,
+                }
+            )
+        else:
+            done = f"{counted(self.rounds, 'round')}, {counted(len(self.replied), 'comment')} written"
+            outcome = done if self.rounds or self.replied else "no new feedback" * (not self.stopped)
+            parts = (f"{url} is {self.state}", outcome, self.stopped)
+            stdout().print(plain("; ".join(filter(None, parts))), soft_wrap=True)
+        if self.stopped or self.has_failed:
+            raise typer.Exit(1)
+
+    async def _read(self, forge: Forge) -> tuple[PullRequest, list[Feedback]]:
+        pull = await forge.pull_request(self.work.link.number)
+        self.state = pull.state
+        if pull.state is not PullRequestState.OPEN:
+            return pull, []
+        found = await read_feedback(forge, pull, self.trusted)
+        for line in found.ignored:
+            if line not in self._noted:
+                print_note(f"Ignoring the {line}. --trust LOGIN overrides that")
+        self._noted.update(found.ignored)
+        return pull, [item for item in found.items if item.key not in self.replied]
+
+    def _reply(self, pull: PullRequest, items: Sequence[Feedback]) -> list[Feedback]:
+        """Reply to the feedback that agents have worked on. Return what no agent has got yet."""
+        self._settle()
+        unsent = []
+        for item in items:
+            if (attempt := self.work.attempt_at(item)) is None:
+                unsent.append(item)
+            elif not self.work.is_pushed and not self._push():
+                break
+            elif (text := self.work.reply_to(item, *attempt)) is None:
+                job = attempt[0]
+                self.stopped = (
+                    f"the last fix ended {job.status}. Continue it: convoy retry {job.job_id[:SHORT_ID]}"
+                )
+            else:
+                self._ask(partial(_send, pull, item, text))
+                self.replied.add(item.key)
+        return unsent
+
+    def _settle(self) -> None:
+        """Read the workspace when none of its jobs is running, since only finished agents are resumed."""
+        while True:
+            self._reload()
+            running = next((job for job in self.work.jobs if not job.ended), None)
+            if running is None or running.spec is None:
+                return
+            print_note(f"Waiting for job {running.job_id}")
+            _to_its_end(partial(resume, running.job_id, running.spec, self.output))
+
+    def _reload(self) -> None:
+        self.work = with_fleet(lambda fleet: read_work(fleet, self.work.view.name))
+
+    def _push(self) -> bool:
+        view, wanted = self.work.view, self._allowing(self.work.link.settings)
+        outcome = with_fleet(lambda fleet: publish(fleet, view.name, 0, wanted), writes=True)
+        self._reload()
+        self.stopped = outcome if outcome.startswith(NOT_PUBLISHED) else ""
+        return not self.stopped
+
+    def _run_round(self, items: Sequence[Feedback]) -> None:
+        left = self.usd - self.spent
+        if self.rounds >= self.max_rounds or (self.usd and left <= 0):
+            limit = "--rounds" if self.rounds >= self.max_rounds else "--budget"
+            self.stopped = f"{limit} is used up. Left: {'; '.join(item.title for item in items)}"
+            return
+        by, usd = user_name(), left if self.usd else 0.0
+        spec = with_fleet(lambda fleet: plan_fix(fleet, reader_of(fleet), self.work, items, by, usd))
+        assert spec.pull_request is not None, "a fix is for a pull request"
+        link = self.work.link
+        self._ask(lambda forge: forge.check_access(link.settings.base))
+        receivers = {one.key: one.task_id for one in spec.pull_request.feedback}
+        for item in items:
+            if item.key in receivers:
+                print_note(f"The {item.title} goes to the agent of task {receivers[item.key][:SHORT_ID]}")
+        self.rounds += 1
+        known = {job.job_id for job in self.work.jobs}
+        _to_its_end(
+            partial(run_spec, replace(spec, pull_request=self._allowing(spec.pull_request)), self.output)
+        )
+        self._reload()
+        for job in self.work.jobs:
+            if job.job_id not in known and job.spec and job.spec.retry.follow_up == spec.retry.follow_up:
+                self.spent += job.ledger.total.usd
+                self.has_failed |= job.status is not JobStatus.SUCCEEDED
+                if not job.units:
+                    self.stopped = f"no agent could start: {job.reason}"
+
+    def _allowing(self, wanted: PullRequestSpec) -> PullRequestSpec:
+        return replace(wanted, allow_ci_changes=self.allow_ci_changes)
+
+    def _ask(self, work: Callable[[Forge], Awaitable[T]]) -> T:
+        async def run() -> T:
+            async with open_forge(self.host, self.work.link.repository, self._cache) as forge:
+                return await work(forge)
+
+        return asyncio.run(run())
+
+
+async def _send(pull: PullRequest, item: Feedback, text: str, forge: Forge) -> None:
+    await forge.reply(pull, item.comment, text)
+
+
+def _to_its_end(watch_job: Callable[[], object]) -> None:
+    """Watch a job. If it does not succeed, its feedback still gets replies; an interrupt ends the command."""
+    try:
+        watch_job()
+    except typer.Exit as ended:
+        if ended.exit_code != 1:
+            raise

@@ -1,0 +1,221 @@
+"""`convoy orchestrator | projector | detector | worker | host`: one process of a fleet each."""
+
+import asyncio
+import faulthandler
+import logging
+import os
+import signal
+import socket
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Annotated
+
+import typer
+from prometheus_client import CollectorRegistry, disable_created_metrics
+from prometheus_client.platform_collector import PlatformCollector
+from prometheus_client.process_collector import ProcessCollector
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.connection import connect, find_redactor
+from codeconvoy.orchestrator.fleet.logs import log_to_stderr
+from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.telemetry import Traced
+from codeconvoy.orchestrator.hosting.processes.access import prepare_topics
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
+from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker, run_all
+from codeconvoy.orchestrator.hosting.processes.drain import begin_drain, begin_graceful_drain
+from codeconvoy.orchestrator.hosting.processes.host import Host
+from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
+from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input, handling_signals
+from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
+from codeconvoy.orchestrator.ui.cli.common import not_empty
+from codeconvoy.workers.running_time import run_in_running_time
+
+NO_METRICS = -1
+THREADS = 6
+"""The threads for the blocking work (git, merges, parsing) of one component."""
+logger = logging.getLogger(__name__)
+
+InstanceOption = Annotated[
+    str | None,
+    typer.Option(
+        callback=not_empty("--instance", "Give a name, or leave it out"),
+        help="Name of this process, the same after a restart. If two have the same name, "
+        "the older one is stopped. Default: host and process id.",
+    ),
+]
+MetricsOption = Annotated[
+    int | None,
+    typer.Option(
+        min=NO_METRICS,
+        max=65_535,
+        help="Port of /metrics and /healthz; 0: a free one; -1: none. Default: CONVOY_METRICS_PORT.",
+    ),
+]
+
+
+def orchestrator(
+    instance: InstanceOption = None, metrics_port: MetricsOption = None, supervised: SupervisedOption = False
+) -> None:
+    """Run the orchestrator, which turns jobs into tasks.
+
+    ```sh
+    convoy orchestrator --metrics-port 9100
+    ```
+    """
+    run_process([("orchestrator", "")], instance, metrics_port, supervised)
+
+
+def projector(
+    instance: InstanceOption = None, metrics_port: MetricsOption = None, supervised: SupervisedOption = False
+) -> None:
+    """Run the projector, which prepares the files for agents.
+
+    ```sh
+    convoy projector --metrics-port 9101
+    ```
+    """
+    run_process([("projector", "")], instance, metrics_port, supervised)
+
+
+def detector(
+    instance: InstanceOption = None, metrics_port: MetricsOption = None, supervised: SupervisedOption = False
+) -> None:
+    """Run the detector, which decides whether a proposal lands.
+
+    ```sh
+    convoy detector --metrics-port 9102
+    ```
+    """
+    run_process([("detector", "")], instance, metrics_port, supervised)
+
+
+def worker(
+    role: Annotated[str, typer.Argument(help="A role that `convoy roles` lists, or git, merge or runner.")],
+    instance: InstanceOption = None,
+    metrics_port: MetricsOption = None,
+    supervised: SupervisedOption = False,
+) -> None:
+    """Run a worker for the tasks of a role.
+
+    Start as many as you like, on any machine.
+
+    ```sh
+    convoy worker generator
+    convoy worker git --instance git-0
+    ```
+    """
+    run_process([(WORKER, role)], instance, metrics_port, supervised)
+
+
+def host(
+    components: Annotated[
+        list[str], typer.Argument(help="orchestrator, projector, detector, or roles as for `convoy worker`.")
+    ],
+    instance: InstanceOption = None,
+    metrics_port: MetricsOption = None,
+    supervised: SupervisedOption = False,
+) -> None:
+    """Run several components in one process.
+
+    If one fails, only that one is restarted.
+
+    ```sh
+    convoy host orchestrator projector detector
+    convoy host git merge runner isort
+    ```
+    """
+    wanted = [(name, "") if name in FOLDS else (WORKER, name) for name in dict.fromkeys(components)]
+    run_process(wanted, instance, metrics_port, supervised)
+
+
+def run_process(
+    wanted: Sequence[tuple[str, str]], instance: str | None, metrics_port: int | None, supervised: bool
+) -> None:
+    """Run components in one process until SIGTERM or SIGINT, then drain them.
+
+    After SIGTERM, running tasks get the grace period. After SIGINT they get a few seconds at most.
+
+    Args:
+        wanted: the kind and the role of each component.
+        instance: the name of the process; None: host and process id.
+        metrics_port: where it serves its status; None: as the settings say.
+        supervised: drain also when standard input closes.
+
+    Raises:
+        BadInput: a setting, a role, or the partition count of a topic.
+        Unavailable: broker, Redis or the metrics port can't be used.
+    """
+    settings = load_settings()
+    traced = Traced() if settings.otel_endpoint else None
+    log_to_stderr(settings.log_level, find_redactor(os.environ), traced)
+    faulthandler.enable()  # a supervisor ends a process that hangs by SIGABRT
+    port = settings.metrics_port if metrics_port is None else metrics_port
+    name = instance or f"{socket.gethostname()}-{os.getpid()}"
+
+    async def run() -> None:
+        stop, hurry = asyncio.Event(), asyncio.Event()
+        drain = partial(begin_graceful_drain, stop, settings.grace_seconds)
+
+        def drain_quickly() -> None:
+            hurry.set()
+            begin_drain(stop)
+
+        if supervised:
+            call_at_end_of_input(asyncio.get_running_loop(), drain_quickly)
+        with handling_signals({signal.SIGTERM: drain, signal.SIGINT: drain_quickly}):
+            await _serve(settings, wanted, name, port, stop, hurry)
+
+    try:
+        run_in_running_time(run())
+    except RedisError as error:
+        raise redis_unavailable(error) from error
+
+
+async def _serve(
+    settings: Settings,
+    wanted: Sequence[tuple[str, str]],
+    name: str,
+    port: int,
+    stop: asyncio.Event,
+    hurry: asyncio.Event,
+) -> None:
+    """Run the components, and serve the status of the process, until they have drained."""
+    title = ", ".join(f"{kind} {role}".strip() for kind, role in wanted)
+    # The threads that the components would have in processes of their own: none waits for another's.
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS * len(wanted), "work"))
+    async with connect(settings, os.environ, title, name) as fleet:
+        disable_created_metrics()  # type: ignore[no-untyped-call]  # a second series for each counter
+        registry = CollectorRegistry()
+        ProcessCollector(registry=registry)
+        PlatformCollector(registry=registry)
+        maker = ComponentMaker(fleet, name, registry, hurry)
+        components = [maker.make(kind, role) for kind, role in wanted]
+        await prepare_topics(fleet, [role or kind for kind, role in wanted])
+        host = Host(components, fleet.redact)
+        await host.start()
+        server = None
+        if port != NO_METRICS:
+            server = StatusServer(registry, components, settings.metrics_host, port)
+            logger.info("metrics and health at http://%s:%d", settings.metrics_host, server.port)
+        logger.info("%s runs as %s", title, name)
+        has_workers = any(kind == WORKER for kind, _ in wanted)
+
+        async def run_host(drained: asyncio.Event) -> None:
+            await host.run(stop)
+
+        async def listen(drained: asyncio.Event) -> None:
+            # Tasks need the change feed during their grace period, too.
+            try:
+                await maker.listen(drained)
+            finally:
+                stop.set()
+
+        try:
+            await run_all([run_host, listen] if has_workers else [run_host], asyncio.Event())
+        finally:
+            if server is not None:
+                server.close()
+        logger.info("%s has drained", title)

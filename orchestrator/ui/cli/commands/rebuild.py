@@ -1,0 +1,53 @@
+"""`convoy rebuild`: rebuilds the projection from the logs."""
+
+import typer
+from rich.progress import Progress
+
+from codeconvoy.orchestrator.admin.operations.rebuild import Rebuilt, length, rebuild
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout, with_fleet
+
+NAMED = 3
+"""The number of differing fields that are named; `-o json` has more."""
+
+
+def rebuild_projection(output: OutputOption = Output.TEXT) -> None:
+    """Rebuild the state in Redis from the logs.
+
+    It is compared with the present state. The fleet can keep running.
+
+    The exit code is 1 if the present state was wrong. It has been replaced then.
+
+    ```sh
+    convoy rebuild
+    ```
+    """
+
+    async def work(fleet: Fleet) -> list[Rebuilt]:
+        with Progress(console=stderr(), transient=True, disable=not stderr().is_terminal) as bar:
+            task = bar.add_task("Folding the logs", total=await length(fleet))
+            return list(await rebuild(fleet, lambda passed: bar.advance(task, passed)))
+
+    found = with_fleet(work)
+    differing = [each for each in found if each.differences]
+    if output is Output.JSON:
+        print_json({"equal": not differing, "partitions": found})
+    else:
+        _show(found, differing)
+    if differing:
+        raise typer.Exit(1)
+
+
+def _show(found: list[Rebuilt], differing: list[Rebuilt]) -> None:
+    console = stdout()
+    compared = sum(each.compared for each in found)
+    console.print(f"Rebuilt {len(found)} partitions from the log; {compared} had a live state.")
+    for each in differing:
+        names = ", ".join(plain(name) for name in each.fields[:NAMED])
+        console.print(
+            f"{each.projection}/{each.partition}: {each.differences} fields differed, such as {names}",
+            soft_wrap=True,
+        )
+    if not differing:
+        console.print("All live state was equal, byte for byte.")

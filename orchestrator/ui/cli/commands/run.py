@@ -1,0 +1,116 @@
+"""`convoy run` and `convoy submit`."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+from rich.console import Console
+
+from codeconvoy.orchestrator.actions.project.terminal import is_interactive
+from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.arguments import (
+    UncommittedOption,
+)
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout
+from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments, spec_of_file
+from codeconvoy.orchestrator.ui.cli.running import checked_preview, run_spec, submit_detached
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+
+PATHS_SHOWN = 20
+JobFile = Annotated[Path, typer.Argument(metavar="JOB.yaml", help="The job file.", show_default=False)]
+
+
+@with_option_groups
+def run(
+    what: Annotated[
+        list[str] | None, typer.Argument(metavar="JOB.yaml | GOAL…", help="A job file, or goals.")
+    ] = None,
+    *,
+    options: RunOptions,
+) -> None:
+    """Run a job, and watch it to its end.
+
+    Each goal gets a coding agent of its own. All work on the repository of this directory at
+    the same time, and the result is one branch.
+
+    Without `convoy up`, a fleet is started, and stops after its last job. Ctrl-C then publishes what has
+    landed, and `convoy retry` continues.
+    `convoy init` saves the options for goals in convoy.toml.
+
+    The exit code is 0 if the job succeeded, else 1.
+
+    ```sh
+    convoy run job.yaml
+    convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
+    convoy run --agent claude-code --issue 12 --issue 15 --pr
+    ```
+    """
+    spec = spec_of_arguments(what or (), options, load_settings().cache)
+    if options.is_detached:
+        submit_detached(spec, options.output)
+        return
+    asks = options.output is Output.TEXT and is_interactive() and not spec.retry.job
+    run_spec(replace(spec, human=replace(spec.human, confirms_unchecked=asks)), options.output)
+
+
+def submit_job(
+    job: JobFile,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the tasks, and submit nothing.")] = False,
+    include_uncommitted: UncommittedOption = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Submit a job, and print its id.
+
+    Without `convoy up`, a fleet is started, and stops after its last job.
+
+    ```sh
+    convoy submit job.yaml --dry-run
+    JOB=$(convoy submit job.yaml) && convoy watch $JOB
+    ```
+    """
+    options = RunOptions(include_uncommitted=include_uncommitted)
+    spec = spec_of_file(job, options, load_settings().cache)
+    if dry_run:
+        _show_preview(checked_preview(spec), output)
+    else:
+        submit_detached(spec, output)
+
+
+def _show_preview(looked: Preview, output: Output) -> None:
+    if output is Output.JSON:
+        print_json(
+            {
+                "repository": looked.spec.repository,
+                "commit": looked.commit,
+                "workspace": looked.spec.workspace,
+                "files": looked.files,
+                "absent": looked.absent,
+                "skipped": [{"path": skip.path, "reason": skip.reason} for skip in looked.skipped],
+                "tasks": looked.tasks,
+                "planner": looked.spec.planner,
+            }
+        )
+        return
+    console = stdout()
+    console.print(f"repository  {looked.spec.repository} at {looked.commit[:12]}")
+    later = "" if looked.names_workspace else ", or a later one of this ref"
+    console.print(f"workspace   {looked.spec.workspace}{later}")
+    roles = sorted({task.role for task in looked.tasks})
+    planned = f"{len(looked.tasks)}, by {', '.join(roles)}" if looked.tasks else f"from {looked.spec.planner}"
+    console.print(f"files       {len(looked.files)}")
+    console.print(f"tasks       {planned}")
+    _show_some(console, [spec_line(task, looked.spec.goal) for task in looked.tasks])
+    _show_some(console, [f"{plain(path)}: does not exist yet" for path in looked.absent])
+    _show_some(console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in looked.skipped])
+    console.print("Nothing was submitted.")
+
+
+def _show_some(console: Console, lines: list[str]) -> None:
+    for line in lines[:PATHS_SHOWN]:
+        console.print(f"  {line}")
+    if len(lines) > PATHS_SHOWN:
+        console.print(f"  … and {len(lines) - PATHS_SHOWN} more (all of them with -o json)")

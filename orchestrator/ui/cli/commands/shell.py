@@ -1,0 +1,91 @@
+"""`convoy shell`: the sandbox of a check, for a person."""
+
+import asyncio
+import shlex
+from contextlib import nullcontext
+from dataclasses import replace
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
+from codeconvoy.orchestrator.actions.project.terminal import (
+    STANDARD,
+    is_interactive,
+    on_terminal,
+    relayed_terminal,
+)
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.arguments import PrepareOption, UncommittedOption
+from codeconvoy.orchestrator.ui.cli.command_text import printed_log
+from codeconvoy.orchestrator.ui.cli.common import stderr
+from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults, starting_point
+from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.preflight.diagnosis import remedy_for_prepare
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
+
+SECONDS = 24 * 3_600
+_SHELL = "export PS1='(sandbox) $PWD\\$ '; command -v bash >/dev/null && exec bash --norc; exec sh"
+
+
+def shell(
+    command: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[COMMAND]…", help="A shell line, or a program and its arguments."),
+    ] = None,
+    prepare: PrepareOption = None,
+    ref: Annotated[
+        str,
+        typer.Option(metavar="BRANCH", help="A branch or commit in place of HEAD, such as a job's result."),
+    ] = "HEAD",
+    include_uncommitted: UncommittedOption = False,
+) -> None:
+    """Open a shell, or run a command, in the sandbox that checks run in.
+
+    It has a fresh checkout, the result of `prepare`, the project's services, and no network. Changes are
+    discarded at its end. The exit code is the command's.
+
+    ```sh
+    convoy shell
+    convoy shell "npm test"
+    ```
+    """
+    settings = load_settings()
+    start = starting_point(settings.cache, ref, include_uncommitted=include_uncommitted)
+    folder, defaults = project_defaults()
+    defaults = defaults.moved(folder, start.path).overridden(prepare=prepare)
+    prepare = defaults.prepare
+    tree = local_tree(settings, start.repository, start.ref)
+    if tree.missing:
+        stderr().print(plain(f"Warning: the checkout lacks {describe_missing(tree)}"))
+    words = command or [_SHELL]
+    line = words[0] if len(words) == 1 else shlex.join(words)
+    setup = CheckSetup(prepare=prepare, directory=start.directory, services=defaults.services)
+    commands = local_commands(settings, setup, printed_log())
+    for problem in commands.preparations.policy.toolchains.problems:
+        stderr().print(plain(f"Warning: {problem}"))
+    try:
+        raise typer.Exit(asyncio.run(_run(commands, tree, line)))
+    except AgentError as error:
+        remedy = f"{remedy_for_prepare(prepare, error.reason)}. To look around: convoy shell --prepare ''"
+        raise BadInput("prepare", error.reason, remedy) from error
+
+
+async def _run(commands: SnapshotCommands, tree: SnapshotTree, line: str) -> int:
+    await commands.prepare(tree)  # before the terminal is in raw mode, in which Ctrl-C would not stop it
+    has_terminal = is_interactive()
+    with relayed_terminal() if has_terminal else nullcontext(STANDARD) as stdio:
+        outcome = await replace(commands, log=CommandLog()).run(
+            on_terminal(line) if has_terminal else line, tree, SECONDS, stdio=stdio
+        )
+    if outcome.failed_service is not None:
+        raise Unavailable("Sandbox", output_of(outcome), "Correct the service in convoy.toml")
+    if outcome.sandbox == "none":
+        raise Unavailable("Sandbox", output_of(outcome), "See `convoy doctor`")
+    if note := output_of(outcome):
+        stderr().print(plain(note))
+    return outcome.exit_code

@@ -1,0 +1,84 @@
+"""`convoy tell` and `convoy answer`: messages to the agent of a task."""
+
+import sys
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.actions.tell import tell
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.hosting.local.leases import has_fleet
+from codeconvoy.orchestrator.job_file.task_commands import check_text
+from codeconvoy.orchestrator.ui.cli.arguments import TaskArgument
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_note,
+    stdout,
+    stored_fleet,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
+
+TextArgument = Annotated[str, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
+FollowUpBudget = Annotated[
+    float | None,
+    typer.Option(
+        min=0,
+        metavar="DOLLARS",
+        help="If the job has ended: the budget of the follow-up; 0: no limit. Default: the job's again.",
+    ),
+]
+
+
+def tell_agent(
+    task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
+) -> None:
+    """Send a message to the agent of a task.
+
+    A finished agent continues in its own conversation. If its job has ended, that is a new job, which this
+    command watches. The exit code is then 0 if it succeeded, else 1.
+
+    ```sh
+    convoy tell 5f0c81 "Keep the old name as an alias"
+    convoy tell 5f0c81 - --budget 2 < failure.log
+    ```
+    """
+    _send(task, text, budget, output, is_answer=False)
+
+
+def answer_agent(
+    task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
+) -> None:
+    """Answer the question of an agent.
+
+    If its job has ended, a new job continues the task, as for `convoy tell`.
+
+    ```sh
+    convoy answer 5f0c81 "Use PostgreSQL"
+    ```
+    """
+    _send(task, text, budget, output, is_answer=True)
+
+
+def _send(task: str, text: str, budget: float | None, output: Output, *, is_answer: bool) -> None:
+    if text == "-":
+        text = sys.stdin.buffer.read().decode(errors="replace")
+    check_text(text)
+    was_down = not has_fleet(load_settings())
+    with stored_fleet(writes=True):
+        told = with_fleet(lambda fleet: tell(fleet, task, text, is_answer=is_answer, usd=budget), writes=True)
+        job, task_id = told.job, told.task.task_id
+        assert job.spec is not None, "a job with tasks has a spec"
+        if (spec := told.follow_up) is not None:
+            limit = f", with a budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
+            print_note(f"Job {job.job_id} has ended. A new job continues the task{limit}")
+            run_spec(spec, output)
+        elif was_down or told.taken_by != job.job_id:  # no other command keeps a fleet running for that job
+            resume(told.taken_by, job.spec, output)
+        elif output is Output.JSON:
+            print_json({"job_id": told.taken_by, "task_id": task_id})
+        else:
+            stdout().print(f"Sent. Follow the agent: convoy task show {task_id[:SHORT_ID]} --follow")

@@ -1,0 +1,243 @@
+"""`convoy tasks` and `convoy task show`: tasks and their model calls."""
+
+import sys
+from collections.abc import Sequence
+from datetime import datetime
+from enum import StrEnum
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from codeconvoy.orchestrator.actions.rescue import Rescued, rescue
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.hosting.local.leases import has_fleet
+from codeconvoy.orchestrator.ui.cli.arguments import JobId, TaskArgument
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    print_table,
+    stderr,
+    stdout,
+    text_json,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_lines
+from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines, task_lines, unique_length
+from codeconvoy.orchestrator.views.as_json import task_json
+from codeconvoy.orchestrator.views.drafts import Patch, patch_of
+from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
+from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
+from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.workers.llm.prompt_store import TranscriptEntry
+
+
+class TaskFilter(StrEnum):
+    """Which tasks are listed."""
+
+    ALL = "all"
+    OPEN = "open"
+    DONE = "done"
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    SKIPPED = "skipped"
+
+    def includes(self, status: TaskStatus) -> bool:
+        """Return whether tasks of this status are listed."""
+        return self is TaskFilter.ALL or (
+            status.is_open if self is TaskFilter.OPEN else status.value == self.value
+        )
+
+
+def tasks(
+    job: JobId = None,
+    state: Annotated[TaskFilter, typer.Option(help="Only the tasks in this state.")] = TaskFilter.ALL,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """List the tasks of a job, and what delays them.
+
+    ```sh
+    convoy tasks
+    convoy tasks 5f0c --state failed
+    ```
+    """
+
+    async def work(fleet: Fleet) -> tuple[JobView, int]:
+        found = await find_job(fleet.jobs(), job)
+        known = [task_id for one in await fleet.jobs().jobs() for task_id in one.tasks]
+        return await read_job_view(fleet, found), unique_length(known)
+
+    view, length = with_fleet(work)
+    listed = [one for one in view.tasks if state.includes(one.state.status)]
+    if output is Output.JSON:
+        print_json([task_json(one) | {"waiting": one.waiting} for one in listed])
+        return
+    print_table(
+        ("task", "role", "about", "round", "state", "last trouble"), [_row(one, length) for one in listed]
+    )
+    for line in () if view.job.ended else gate_lines(view.job, view.observed.gate, now_ms()):
+        stdout().print(f"gate: {line}", soft_wrap=True)
+
+
+def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
+    state, task = view.state, view.state.task
+    why = plain(view.waiting or view.trouble).partition("\n")[0]
+    return (
+        task.task_id[:id_length],
+        task.role,
+        plain(label_of(state)),
+        str(task.round),
+        str(state.status),
+        why,
+    )
+
+
+def show(
+    task: TaskArgument,
+    prompts: Annotated[
+        bool, typer.Option("--prompts", help="Show prompts and replies, while they are kept.")
+    ] = False,
+    diff: Annotated[
+        bool,
+        typer.Option("--diff", help="Print only the edits of its coding agent, or those that it reviews."),
+    ] = False,
+    output: OutputOption = Output.TEXT,
+    follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Print its agent's conversation until the task ends.")
+    ] = False,
+) -> None:
+    """Show a task, its model calls, or what its agent has edited.
+
+    ```sh
+    convoy task show 5f0c81
+    convoy task show 5f0c81 --follow
+    convoy task show 5f0c81 --prompts | less
+    convoy task show 5f0c81 --diff > left.patch
+    ```
+    """
+    if follow and (diff or prompts):
+        raise BadInput("--follow", "it can't be combined with --diff or --prompts", "Use one of them")
+    if follow:
+        _follow(task, output)
+        return
+    if diff:
+        _show_diff(task, output)
+        return
+
+    async def work(fleet: Fleet) -> tuple[TaskView, Sequence[ModelCall]]:
+        job, state = await find_task(fleet.jobs(), task)
+        return TaskView(job, state), await turns_of(fleet.prompts(), state.task.workspace, state.task.task_id)
+
+    view, turns = with_fleet(work)
+    if output is Output.JSON:
+        print_json(
+            task_json(view)
+            | {"votes": view.votes, "calls": [turn_json(turn, texts=prompts) for turn in turns]}
+        )
+        return
+    for line in (*task_lines(view, turns), *(turn_lines(turns, texts=prompts))):
+        stdout().print(plain(line), soft_wrap=True)
+
+
+def _follow(task: str, output: Output) -> None:
+    was_down = not has_fleet(load_settings())
+
+    async def work(fleet: Fleet) -> None:
+        job, state = await find_task(fleet.jobs(), task)
+        is_empty = True
+        async for news in follow_transcript(fleet, state.task):
+            if isinstance(news, TranscriptEntry):
+                is_empty = False
+                _print_entry(msgspec.structs.asdict(news), output)
+                continue
+            status = f"{news.status}: {news.reason}" if news.reason else news.status
+            text = "\n".join((status, *question_lines(news)))
+            _print_entry(
+                {"at": fleet.now(), "round": news.task.round, "kind": "status", "text": text}, output
+            )
+            if was_down and news.status.is_open:
+                remedy = f"Continue it: convoy retry {job.job_id}"
+                raise Unavailable("fleet", f"none is working on job {job.job_id}", remedy)
+        if is_empty:
+            stderr().print(
+                "Note: no conversation is stored. No coding agent has run, or Redis has dropped it"
+            )
+
+    with_fleet(work)
+
+
+def _print_entry(entry: dict[str, Any], output: Output) -> None:
+    if output is Output.JSON:
+        print_json(entry)
+        return
+    head = f"{datetime.fromtimestamp(entry['at'] / 1000).astimezone():%H:%M:%S} {entry['kind']:<7}"
+    stdout().print(head + plain(entry["text"]).replace("\n", "\n" + " " * len(head)), soft_wrap=True)
+
+
+def _show_diff(task: str, output: Output) -> None:
+    async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
+        _, state = await find_task(fleet.jobs(), task)
+        return state, await patch_of(fleet, state)
+
+    state, patch = with_fleet(work)
+    if output is Output.JSON:
+        print_json({"task_id": state.task.task_id, **text_json("diff", patch.diff), "missing": patch.missing})
+    else:
+        sys.stdout.buffer.write(patch.diff)
+        sys.stdout.buffer.flush()
+        for path, reason in patch.missing.items():
+            stderr().print(plain(f"Note: the patch lacks {path!r}: {reason}"))
+
+
+def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None:
+    """Propose the edits of a failed or cancelled task.
+
+    The exit code is 0 if it lands, else 1.
+
+    ```sh
+    convoy task rescue 5f0c81
+    ```
+    """
+
+    async def work(fleet: Fleet) -> Rescued:
+        _, state = await find_task(fleet.jobs(), task)
+        return await rescue(fleet, state)
+
+    done = with_fleet(work, writes=True)
+    answer, has_landed = done.answer, done.answer.kind is AnswerKind.LANDED
+    if output is Output.JSON:
+        values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
+        print_json(
+            {
+                "task_id": done.task_id,
+                **values,
+                "published": done.published,
+                "check_output": answer.check_output,
+                "weakened": answer.weakened,
+                "missing": done.missing,
+            }
+        )
+    elif has_landed:
+        stdout().print(plain(f"landed as change {answer.change}, {done.published}"), soft_wrap=True)
+        for line in describe_findings(answer.weakened):
+            stdout().print(plain(line), soft_wrap=True)
+        for path, reason in done.missing.items():
+            stdout().print(plain(f"left out: {path}: {reason}"), soft_wrap=True)
+    else:
+        stdout().print(plain(f"{answer.kind}: {answer.reason}"), soft_wrap=True)
+        if answer.check_output:
+            stdout().print(plain(answer.check_output), soft_wrap=True)
+            stdout().print(plain(f"Get the draft as a patch: convoy task show {task} --diff"))
+        elif answer.kind is AnswerKind.SENT_BACK:
+            stdout().print(f"Resolve it: convoy conflicts resolve {done.task_id} --take theirs")
+    raise typer.Exit(0 if has_landed else 1)

@@ -1,0 +1,40 @@
+"""`convoy undo`: takes the changes of a job back, by a change of its own."""
+
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.actions.undo import Undone, undo
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.arguments import JobArgument
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
+from codeconvoy.orchestrator.views.lookup import find_job
+
+
+def undo_job(
+    job: JobArgument,
+    files: Annotated[
+        list[str] | None, typer.Option("--file", help="Only this file; can be repeated.")
+    ] = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Take back the changes of a job.
+
+    Changes of others stay. The result is published to the branch.
+
+    ```sh
+    convoy undo 5f0c
+    convoy undo 5f0c --file src/app.py
+    ```
+    """
+
+    async def work(fleet: Fleet) -> Undone:
+        return await undo(fleet, await find_job(fleet.jobs(), job), tuple(files or ()))
+
+    done = with_fleet(work, writes=True)
+    if output is Output.JSON:
+        print_json({"change": done.change, "summary": done.summary, "published": done.published})
+        return
+    stdout().print(plain(f"change {done.change}: {done.summary}"))
+    stdout().print(plain(done.published), soft_wrap=True)

@@ -1,0 +1,150 @@
+"""`convoy why`: from a line to the change, task, agent, job and prompt that it comes from."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import typer
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import reader_of
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
+from codeconvoy.orchestrator.ui.cli.arguments import AtOption, WorkspaceOption
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    first_line,
+    print_json,
+    stdout,
+    when,
+    with_fleet,
+)
+from codeconvoy.orchestrator.ui.cli.terminal.file_events import about
+from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.views.cost import cost_of
+from codeconvoy.orchestrator.views.history.branches import change_on_branch
+from codeconvoy.orchestrator.views.history.conversations import ModelCall, turns_of
+from codeconvoy.orchestrator.views.history.history import Causes, causes_of, change_at, locate
+from codeconvoy.orchestrator.views.titles import describe_overlap, goal_of
+from codeconvoy.schemas.deprecated.notices import warn_deprecated
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Event
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+
+def why(
+    where: Annotated[str, typer.Argument(metavar="FILE:LINE", help="A line, counted from 1.")],
+    workspace: WorkspaceOption = None,
+    at: AtOption = None,
+    prompt: Annotated[
+        bool, typer.Option("--prompt", help="Show prompts and replies, while they are kept.")
+    ] = False,
+    output: OutputOption = Output.TEXT,
+    branch: Annotated[str | None, typer.Option(hidden=True)] = None,
+    repository: Annotated[Path, typer.Option(hidden=True)] = Path(),
+) -> None:
+    """Show who wrote a line: agent, task, job, prompt, cost and votes.
+
+    ```sh
+    convoy why src/app.py:42
+    convoy why src/app.py:42 --prompt | less
+    ```
+    """
+    name, _, number = where.rpartition(":")
+    if not name or not number.isdecimal():
+        raise BadInput("FILE:LINE", f"{where!a} names no line", "Write src/app.py:42")
+    if branch is not None:
+        if at is not None:
+            raise BadInput("--branch", "--at is given, too", "Give one of them")
+        warn_deprecated("convoy why --branch")
+
+    async def work(fleet: Fleet) -> tuple[Causes, Sequence[ModelCall]]:
+        place, path = await locate(fleet.workspaces(), workspace, name)
+        moment = await change_at(fleet.workspaces(), place, at)
+        if branch is not None:
+            moment = await change_on_branch(fleet, place, path, repository, branch)
+        found = await causes_of(fleet, reader_of(fleet), place, path, int(number), moment)
+        turns = await turns_of(fleet.prompts(), place, found.change.task_id)
+        return found, [turn for turn in turns if turn.call.round == found.round]
+
+    found, turns = with_fleet(work)
+    if output is Output.JSON:
+        print_json(why_json(found) | {"calls": [turn_json(turn, texts=prompt) for turn in turns]})
+        return
+    for line in (*why_lines(found, turns), *(turn_lines(turns, texts=True) if prompt else ())):
+        stdout().print(plain(line))
+
+
+def why_lines(found: Causes, turns: Sequence[ModelCall] = ()) -> list[str]:
+    """Format the causes of a line. `turns` are the kept model calls of the change's round."""
+    change, proposed, usage = found.change, found.proposed, found.proposed.usage if found.proposed else None
+    goal = f": {first_line(found.task.task.goal)}" if found.task else ""
+    rows: list[tuple[str, str]] = [
+        ("change", f"{change.number}, {when(change.timestamp)}: {first_line(change.summary)}"),
+        ("written by", f"{change.role} ({change.agent_id}), who had seen change {change.snapshot}"),
+    ]
+    if change.commit:
+        rows.append(("commit", f"{change.commit}, which a person has made"))
+    if change.merged_by is not None:
+        rows.append(("merged by", change.merged_by))
+    if change.rules:
+        rows.append(("rules", ", ".join(change.rules)))
+    rows += [
+        ("undid", f"{describe_overlap(one)}, after a notice")
+        if one.is_undone
+        else ("restored", describe_overlap(one))
+        for one in found.overlaps
+    ]
+    rows.append(("task", f"{change.task_id}, round {found.round}{goal}"))
+    if found.job is not None and found.job.spec is not None:
+        rows.append(("job", f"{change.job_id}  {found.job.status}: {first_line(goal_of(found.job.spec))}"))
+    if proposed is not None and proposed.reads:
+        rows.append(("had read", ", ".join(proposed.reads)))
+    if usage is not None:
+        kept = any(turn.prompt and turn.call.prompt == usage.prompt_sha256 for turn in turns)
+        state = "kept, see --prompt" if kept else "not kept any more"
+        rows.append(("model", f"{usage.provider} {usage.model}"))
+        rows.append(("cost", cost_of(usage)))
+        rows.append(("prompt", f"{state} (sha256 {usage.prompt_sha256[:SHORT_ID]}…)"))
+    rows += [("review", f"{event.role} {about(event)}") for event in found.reviews]
+    for name, ballots in (("earlier", found.earlier_votes), ("vote", found.votes)):
+        rows += [(name, " ".join(str(ballot).split())) for ballot in ballots]
+    rows += [("test", f"{event.file_path} {about(event)}") for event in found.tests]
+    rows += [("after", _brief(change)) for change in found.before]
+    return [f"{found.path}:{found.line}: {found.text}", *(f"  {name:<10}  {value}" for name, value in rows)]
+
+
+def _brief(change: Change) -> str:
+    return f"change {change.number}, {change.role}/{change.task_id[:SHORT_ID]}: {change.summary}"
+
+
+def why_json(found: Causes) -> dict[str, Any]:
+    """Return the causes of a line as plain values."""
+    usage = found.proposed.usage if found.proposed else None
+    return {
+        "path": found.path,
+        "line": found.line,
+        "text": found.text,
+        "change": _change_json(found.change),
+        "goal": found.task.task.goal if found.task else "",
+        "job_status": found.job.status if found.job else None,
+        "reads": found.proposed.reads if found.proposed else (),
+        "overlaps": found.overlaps,
+        "usage": msgspec.to_builtins(usage),
+        "before": [_change_json(change) for change in found.before],
+        "reviews": [_event_json(event) for event in found.reviews],
+        "votes": found.votes,
+        "earlier_votes": found.earlier_votes,
+        "tests": [_event_json(event) for event in found.tests],
+    }
+
+
+def _change_json(change: Change) -> dict[str, Any]:
+    names = ("number", "job_id", "task_id", "round", "role", "agent_id", "summary", "timestamp", "snapshot")
+    return {name: getattr(change, name) for name in (*names, "commit", "merged_by", "rules")}
+
+
+def _event_json(event: Event) -> dict[str, Any]:
+    found: dict[str, Any] = msgspec.to_builtins(event)
+    return found

@@ -1,0 +1,172 @@
+"""Output, errors and connections of all commands.
+
+Results go to stdout, everything else to stderr, so that `-o json` can be piped into a program.
+"""
+
+import asyncio
+import os
+import sys
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import Annotated, Any, TypeVar
+
+import msgspec
+import typer
+from redis.exceptions import RedisError
+from rich.cells import cell_len
+from rich.console import Console
+
+from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.hosting.local.leases import has_history, lease
+from codeconvoy.orchestrator.hosting.local.outages import OutageNotes, uses_local_fleet
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import SERVICE_ROLES
+
+T = TypeVar("T")
+
+
+class Output(StrEnum):
+    """How a command prints its result."""
+
+    TEXT = "text"
+    JSON = "json"
+
+
+OutputOption = Annotated[Output, typer.Option("-o", "--output", help="text, or json for programs.")]
+
+
+def stdout() -> Console:
+    """Return the console for results. It wraps lines only on a terminal."""
+    console = Console(highlight=False, markup=False, emoji=False)
+    if not console.is_terminal:
+        console.width = 10_000
+    return console
+
+
+def stderr() -> Console:
+    """Return the console for notes and errors."""
+    return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
+
+
+def print_note(text: str) -> None:
+    """Print to stderr what a command is doing or waiting for."""
+    stderr().print(plain(text))
+
+
+def print_table(names: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    """Print rows under the names of their columns. A narrow terminal wraps them.
+
+    A table of rich would then lack whole columns, and cut the ids that are to be copied.
+    """
+    console, lines = stdout(), [names, *rows]
+    widths = [max(map(cell_len, column)) for column in zip(*lines, strict=True)]
+    for number, line in enumerate(lines):
+        cells = (cell + " " * (width - cell_len(cell)) for cell, width in zip(line, widths, strict=True))
+        console.print("  ".join(cells).rstrip(), style="" if number else "bold", soft_wrap=True)
+
+
+def print_json(value: Any) -> None:
+    """Print a value as one line of JSON, and flush it: a reader may be waiting."""
+    sys.stdout.buffer.write(msgspec.json.encode(value) + b"\n")
+    sys.stdout.buffer.flush()
+
+
+def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]:
+    """Return a content for `print_json`: as text if it is UTF-8, else in base64."""
+    try:
+        return {"encoding": "utf-8", name: None if content is None else content.decode()}
+    except UnicodeDecodeError:
+        return {"encoding": "base64", name: content}
+
+
+def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:
+    """Return a callback that refuses an empty value of a parameter that has a default.
+
+    A script whose variable is not set gives an empty one, and does not mean the default: it would cancel
+    whichever job is the latest.
+    """
+
+    def check(value: str | None) -> str | None:
+        if value is not None and not value.strip():
+            raise BadInput(field, "it is empty", remedy)
+        return value
+
+    return check
+
+
+@contextmanager
+def stored_fleet(*, writes: bool = False) -> Iterator[None]:
+    """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
+
+    Args:
+        writes: the command needs jobs to advance and branches to be published.
+    """
+    settings = load_settings()
+    components = (*FOLDS, *SERVICE_ROLES) if writes else ("projector", "detector")
+    with lease(settings, components, print_note) if has_history(settings) else nullcontext():
+        yield
+
+
+def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False, writes: bool = False) -> T:
+    """Connect to the configured fleet, run `work`, and close the connection.
+
+    Args:
+        work: what to do.
+        prepares: the caller provides fleet and topics itself, as one that submits a job does.
+        writes: as for `stored_fleet`.
+
+    Raises:
+        ConvoyError: whatever the work raises, BadInput where the topics have another partition count than
+            the settings say, and Unavailable where Redis failed meanwhile.
+    """
+
+    found: list[T] = []  # asyncio.run would make a text of what it returns, twice: a second for 16 MB
+
+    async def run() -> None:
+        async with connect(load_settings(), os.environ) as fleet:
+            if not prepares:
+                await _check_partitions(fleet)
+            found.append(await work(fleet))
+
+    try:
+        with nullcontext() if prepares else stored_fleet(writes=writes), _printing_outages():
+            asyncio.run(run())
+    except RedisError as error:
+        raise redis_unavailable(error) from error
+    return found[0]
+
+
+def _printing_outages() -> AbstractContextManager[None]:
+    """Print the outages of a local fleet while the context is open."""
+    if not uses_local_fleet(settings := load_settings()):
+        return nullcontext()
+    return OutageNotes(settings.data, settings.written_folders, print_note).printing()
+
+
+async def _check_partitions(fleet: Fleet) -> None:
+    """Check that keys are read from the partition that they were written to.
+
+    If the broker is unavailable, a note is printed, since many commands need only Redis.
+    """
+    try:
+        await check_partitions(fleet.bus, fleet.topics)
+    except Unavailable as away:
+        said = f"{away.service}: {away.reason}"
+        stderr().print(f"Note: CONVOY_PARTITIONS was not checked: {plain(fleet.redact(said))}")
+
+
+def first_line(text: str) -> str:
+    """Return a text up to its first line break."""
+    return text.partition("\n")[0]
+
+
+def when(milliseconds: int) -> str:
+    """Format a time in UTC."""
+    return datetime.fromtimestamp(milliseconds / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

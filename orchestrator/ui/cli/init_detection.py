@@ -1,0 +1,54 @@
+"""The services and hooks that `convoy init` proposes."""
+
+import asyncio
+import os
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
+from codeconvoy.orchestrator.actions.project.hooks import detect_hooks
+from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
+from codeconvoy.orchestrator.actions.project.services import detect_services
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.common import stderr
+from codeconvoy.schemas.services import ServiceSpec
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.service_presets import preset_of
+from codeconvoy.workers.tasks.checks.hooks.managers import MANAGERS
+from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
+
+
+def with_services_and_hooks(
+    chosen: JobDefaults, tree: SnapshotTree, directory: str, trial: SnapshotCommands | None
+) -> JobDefaults:
+    """Add what the repository's CI, compose files and hook managers name, and print what was found.
+
+    The services and the hook command that are chosen already stay as they are.
+    With `trial`, a service that can't start is left out: the tests may not need it.
+    """
+    files = ProjectFiles(tree.files, lambda path: tree.contents.read(tree.files[path].blob))
+    services, notes = detect_services(files, directory)
+    taken = {*chosen.services, *(preset_of(name, one) for name, one in chosen.services.items())}
+    services = {name: one for name, one in services.items() if name not in taken}
+    if chosen.hooks and chosen.hooks not in MANAGERS:
+        hooks = chosen.hooks
+    elif hooks := detect_hooks(files):
+        notes.append(f"Detected: the pre-commit hook of {hooks!r}")
+    elif tree.clone and os.access(f"{tree.clone}/.git/hooks/pre-commit", os.X_OK):
+        notes.append(
+            "Warning: .git/hooks/pre-commit is not part of the repository, so it does not run on the work of "
+            f"agents. Commit it as a script, and set `hooks` in {FILE_NAME} to its path"
+        )
+    for note in notes:
+        stderr().print(plain(note))
+    if trial is not None:
+        services = {name: one for name, one in services.items() if _can_start(name, one, tree, trial)}
+    return chosen.overridden(services=services | chosen.services, hooks=hooks)
+
+
+def _can_start(name: str, service: ServiceSpec, tree: SnapshotTree, trial: SnapshotCommands) -> bool:
+    alone = trial.with_setup(services={name: service})
+    failed = asyncio.run(alone.run("true", tree, CHECK_SECONDS)).failed_service
+    if failed is not None:
+        stderr().print(plain(f"Warning: {failed.reason}"))
+        stderr().print(f"{name} is left out. If the tests need it, repair that and run `convoy init --force`")
+    return failed is None

@@ -1,0 +1,112 @@
+"""Handles Ctrl-C while a command watches a job."""
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+
+import typer
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.ui.cli.common import stderr
+from codeconvoy.orchestrator.ui.cli.outages import read_patiently
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+
+PUBLISH_SECONDS = 300.0
+"""The time limit for a cancelled job to publish and end."""
+_POLL_SECONDS = 0.2
+
+Watch = Callable[[str], Awaitable[JobState]]
+
+
+@contextmanager
+def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Iterator[None]:
+    """Print what becomes of the job if its watch is interrupted: it may go on, and cost money."""
+    try:
+        yield
+    except asyncio.CancelledError:
+        _report(then.format(job=job_id))
+        raise
+    except RedisError:
+        _report(Interrupted.NO_FLEET.format(job=job_id))
+        raise
+
+
+async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: Interrupted) -> JobState:
+    """Watch a job from its submission to its end.
+
+    A fleet on demand stops with its commands. There, SIGINT, SIGTERM and SIGHUP cancel the job, which
+    publishes what has landed, and the command waits for that. A further Ctrl-C ends the wait.
+
+    Raises:
+        typer.Exit: the job was interrupted. The exit code is 128 plus the signal's number.
+    """
+    if then is Interrupted.GOES_ON:
+        with interruptible(job_id := await submitting):
+            return await watch(job_id)
+    with _first_signal() as received:
+        job_id = await submitting  # not interrupted: a job that may have been written must be cancelled
+        unfinished = Interrupted.UNFINISHED if then is Interrupted.IS_KEPT else then
+        with interruptible(job_id, unfinished):
+            watching = asyncio.ensure_future(watch(job_id))
+            await asyncio.wait((watching, received), return_when=asyncio.FIRST_COMPLETED)
+            if not received.done():
+                return watching.result()
+            watching.cancel()
+            _report("Stopping the agents, and publishing what has landed. Press Ctrl-C again to skip that.")
+            if await cancel_and_wait(fleet, job_id):
+                with suppress(OSError):  # the terminal may be gone
+                    if (await watch(job_id)).status is not JobStatus.SUCCEEDED:
+                        _report(then.format(job=job_id))
+            else:
+                _report(unfinished.format(job=job_id))
+        raise typer.Exit(128 + received.result())
+
+
+async def cancel_and_wait(fleet: Fleet, job_id: str) -> bool:
+    """Cancel a job. Returns whether it has ended in time."""
+    await cancel(fleet, job_id, user_name(), "interrupted")
+    with suppress(TimeoutError):
+        async with asyncio.timeout(PUBLISH_SECONDS):
+            while True:
+                job = await read_patiently(lambda: fleet.jobs().job(job_id))
+                if job is not None and job.ended:
+                    return True
+                await asyncio.sleep(_POLL_SECONDS)
+    return False
+
+
+@contextmanager
+def _first_signal() -> Iterator["asyncio.Future[int]"]:
+    """Yield the future number of the first signal. A later SIGINT cancels the block as it normally would."""
+    loop = asyncio.get_running_loop()
+    received: asyncio.Future[int] = loop.create_future()
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    # A signal that is ignored, as under nohup, stays ignored.
+    before = {one: handler for one in numbers if (handler := signal.getsignal(one)) is not signal.SIG_IGN}
+
+    def note(number: int) -> None:
+        if not received.done():
+            received.set_result(number)
+        elif number == signal.SIGINT and callable(usual := before[signal.SIGINT]):
+            usual(number, None)
+
+    for number in before:
+        loop.add_signal_handler(number, note, number)
+    try:
+        yield received
+    finally:
+        for number, previous in before.items():
+            loop.remove_signal_handler(number)
+            signal.signal(number, previous)
+
+
+def _report(message: str) -> None:
+    """Print to stderr, if it is still there: Ctrl-C also ends `| tee`, and rich exits on a broken pipe."""
+    with suppress(OSError, SystemExit):
+        stderr().print(message)

@@ -1,0 +1,180 @@
+"""Notifies the user when a job ends or needs a person: runs CONVOY_NOTIFY, and rings the terminal's bell.
+
+A local fleet and each watch may notice the same event. A key in Redis lets only one of them run the command.
+"""
+
+import asyncio
+import os
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from hashlib import sha256
+
+import msgspec
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import subject_of
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
+
+VARIABLE = "CONVOY_NOTIFY"
+COMMAND_SECONDS = 30.0
+JOB_POLL_SECONDS, FLEET_POLL_SECONDS = 1.0, 5.0
+MISSING_POLLS = 600
+"""If the projection lacks a job in this many polls in a row, the job counts as erased."""
+_CLAIM_SECONDS = 7 * 24 * 3600
+_OUTPUT_BYTES = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Notification:
+    """One event that the user should know of."""
+
+    key: str
+    """Identifies the event, and is the same in every process that observes it."""
+    event: str
+    message: str
+    commands: tuple[str, ...]
+
+
+def notifications_of(job: JobState) -> Iterator[Notification]:
+    """Yield the end of a job, or else all that it needs of a person now."""
+    view, name = JobView(job), f"Job {job.job_id[:SHORT_ID]}"
+    if job.ended:
+        message = f"{name} {job.status}" + (f": {job.reason}" if job.reason else "")
+        yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
+        return
+    for task_id, question in view.questions.items():
+        if job.tasks[task_id].status is TaskStatus.ASKING:  # else the job does not wait for the answer
+            command = f'convoy answer {task_id[:SHORT_ID]} "…"'
+            key = f"{task_id}/question/{question.number}"
+            yield Notification(key, "question", f"{name} asks: {question.text}", (command,))
+    for task_id in (decision.task_id for decision in view.decisions):
+        commands = (f"convoy approve {task_id[:SHORT_ID]}", f'convoy reject {task_id[:SHORT_ID]} "WHY"')
+        yield Notification(f"{task_id}/vote", "decision", f"{name}: the reviewers disagree", commands)
+    for task_id, state in job.tasks.items():
+        if awaits_resolution(state):
+            message = f"{name}: a conflict on {subject_of(state.task)} waits for you"
+            key = f"{task_id}/conflict/{state.task.round}"
+            yield Notification(key, "conflict", message, ("convoy conflicts list",))
+
+
+class Notifier:
+    """Notifies of each event once. Commands run in the background, one after the other."""
+
+    def __init__(self, fleet: Fleet, environment: Mapping[str, str]) -> None:
+        self._fleet, self._environment = fleet, environment
+        self._command = environment.get(VARIABLE, "")
+        self._facts: dict[str, int] = {}
+        self._sent: set[str] = set()
+        self._running: list[asyncio.Task[None]] = []
+        self._turn = asyncio.Lock()
+
+    def update(self, job: JobState, *, is_new: bool = False) -> None:
+        """Notify of what is new in a job. A job that has ended before the first call must be `is_new`."""
+        known, self._facts[job.job_id] = self._facts.get(job.job_id), job.facts
+        if known == job.facts or (known is None and job.ended and not is_new):
+            return
+        found = [one for one in notifications_of(job) if one.key not in self._sent]
+        self._sent.update(one.key for one in found)
+        if found and sys.stderr.isatty():
+            with suppress(OSError):  # the terminal may be gone
+                print("\a", end="", file=sys.stderr, flush=True)  # noqa: T201
+        if self._command:
+            self._running = [task for task in self._running if not task.done()]
+            self._running += (asyncio.create_task(self._send(one, job)) for one in found)
+
+    async def finish(self) -> None:
+        """Wait for the commands that have not ended."""
+        await asyncio.gather(*self._running)
+
+    async def _send(self, notification: Notification, job: JobState) -> None:
+        values = {
+            "event": notification.event,
+            "message": notification.message,
+            "commands": notification.commands,
+            "job": job_json(JobView(job), now_ms()),
+        }
+        async with self._turn:
+            if await self._claim(notification.key):
+                given = msgspec.json.encode(values) + b"\n"
+                if failure := await run_command(self._command, given, self._environment):
+                    with suppress(OSError, SystemExit):  # rich exits on a broken pipe
+                        print_note(self._fleet.redact(f"Warning: {VARIABLE} {failure}"))
+
+    async def _claim(self, key: str) -> bool:
+        digest = sha256(os.fsencode(f"{key} {self._command}")).hexdigest()[:32]
+        name = f"{self._fleet.redis_prefix}:notified:{digest}"
+        try:
+            return bool(await self._fleet.redis.set(name, b"", nx=True, ex=_CLAIM_SECONDS))
+        except (RedisError, OSError):  # twice is better than never
+            return True
+
+
+async def run_command(command: str, given: bytes, environment: Mapping[str, str]) -> str:
+    """Run a shell command with this input. Return how it has failed; empty if it has not."""
+    try:
+        # Files, unlike pipes, don't make us wait for what the command leaves running in the background.
+        with tempfile.TemporaryFile() as source, tempfile.TemporaryFile() as output:
+            source.write(given)
+            source.seek(0)
+            # Not in the repository, whose files could take the place of the user's scripts or modules.
+            home = environment.get("HOME", "")
+            done = await run_program_async(
+                ("/bin/sh", "-c", command),
+                COMMAND_SECONDS,
+                given=source,
+                output=output,
+                environment=environment,
+                directory=home if os.path.isdir(home) else "/",  # noqa: ASYNC240
+                own_session=True,
+            )
+            output.seek(max(0, output.seek(0, os.SEEK_END) - _OUTPUT_BYTES))
+            last_line = output.read().decode(errors="replace").strip().rpartition("\n")[2]
+    except ProgramTimeout:
+        return f"was stopped after {COMMAND_SECONDS:.0f} s"
+    except OSError as error:
+        return f"could not be run: {error.strerror}"
+    return f"has failed with exit code {done.status}: {last_line or 'no output'}" if done.status else ""
+
+
+async def follow_detached(
+    fleet: Fleet, job_id: str, environment: Mapping[str, str], stop: asyncio.Event
+) -> None:
+    """Notify of the events of one job, until it ends or `stop` is set."""
+    notifier, missing = Notifier(fleet, environment), 0
+    while missing < MISSING_POLLS:
+        is_last = stop.is_set()
+        with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
+            job = await fleet.jobs().job(job_id)
+            missing = 0 if job is not None else missing + 1
+            if job is not None:
+                notifier.update(job, is_new=True)
+                is_last |= job.ended
+        if is_last:
+            break
+        await sleep_unless(stop, JOB_POLL_SECONDS)
+    await notifier.finish()
+
+
+async def follow_all(fleet: Fleet, since: int, stop: asyncio.Event) -> None:
+    """Notify of the events of all jobs from this time on, until `stop` is set."""
+    notifier = Notifier(fleet, os.environ)
+    while os.environ.get(VARIABLE) and not stop.is_set():
+        await sleep_unless(stop, FLEET_POLL_SECONDS)
+        with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
+            for job in await fleet.jobs().jobs():
+                # While Redis is rebuilt, jobs that have ended long ago appear open for a moment.
+                if job.updated_at >= since:
+                    notifier.update(job, is_new=True)
+    await notifier.finish()

@@ -1,0 +1,24 @@
+"""Decides what a command starts from: the user's folder, convoy.toml and uncommitted changes."""
+
+import os
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
+from codeconvoy.orchestrator.actions.project.goals import StartingPoint, find_start
+from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.common import print_note, stderr
+
+
+def starting_point(cache: Path, ref: str = "HEAD", *, include_uncommitted: bool) -> StartingPoint:
+    """Call `find_start`, and print its warnings."""
+    return find_start(cache, ref, print_note, include_uncommitted=include_uncommitted)
+
+
+def project_defaults() -> tuple[Path, JobDefaults]:
+    """Return the folder and the defaults of the nearest convoy.toml, and print which file that is."""
+    here = Path.cwd()
+    path, defaults = find_defaults(here, find_root(here))
+    if path is not None:
+        stderr().print(plain(f"Using {os.path.relpath(path)}"))
+    return (path.parent if path else here), defaults

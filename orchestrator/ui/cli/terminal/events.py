@@ -1,0 +1,162 @@
+"""Formats what has happened to a job between two views of it, as lines."""
+
+from collections.abc import Iterator
+
+from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, short_line
+from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes
+from codeconvoy.orchestrator.ui.cli.terminal.reviews import (
+    new_decisions,
+    review_progress,
+)
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import needs_line, question_lines, spec_line
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import label_of, subject_of
+from codeconvoy.orchestrator.views.waiting import describe_activity, trouble_of
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.delay_causes import cause_of
+from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.state import (
+    GIT_ROLE,
+    MERGE_ROLE,
+    JobState,
+    TaskState,
+    TaskStatus,
+)
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.results import Checked, Planned
+
+_RESOLVING = {
+    Strategy.THREE_WAY: "git merges it",
+    Strategy.STRUCTURAL: "it is merged by structure",
+    Strategy.SEMANTIC: "the merger merges it",
+    Strategy.REWORK: "its author does it again",
+    Strategy.HUMAN: "it waits for a person, see `convoy conflicts list`",
+    Strategy.LAST_WRITER_WINS: "the later edit is taken",
+    Strategy.FIRST_WRITER_WINS: "the earlier edit is taken",
+}
+
+
+def changes(earlier: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield a line for each thing that has happened to a job between two views."""
+    before, after = earlier.job if earlier else None, view.job
+    if after.imported is not None and (before is None or before.imported is None):
+        files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
+        if after.imported.start:
+            yield plain(after.imported.start)
+        yield f"begins at commit {after.imported.commit[:12]}{files}"
+        for skip in after.imported.skipped:
+            yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
+    # Votes come before their effect on the author's task.
+    for task_id, state in sorted(after.tasks.items(), key=lambda item: not item[1].author):
+        old = before.tasks.get(task_id) if before else None
+        yield from _preflight_changes(old, state)
+        yield from _task_changes(old, view.task(state))
+        yield from _order_changes(old, view.task(state))
+    yield from _prepare_runs(before, after)
+    yield from _delays(before, after)
+    yield from _pauses(before, after)
+    yield from new_decisions(before, after)
+    for reason in after.ledger.assumed:
+        if before is None or reason not in before.ledger.assumed:
+            yield f"assumed: {short_line(reason)}"
+    known = earlier.conflicts if earlier else {}
+    for path, strategy in view.conflicts.items():
+        if known.get(path) is not strategy:
+            yield f"conflict on {plain(path)}: {_RESOLVING[strategy]}"
+    for unit_id, unit in after.units.items():
+        was = before.units.get(unit_id) if before else None
+        if unit.path and unit.stage.ended and (was is None or was.stage is not unit.stage):
+            yield f"{plain(unit_id)} {unit.stage}" + (f": {short_line(unit.reason)}" if unit.reason else "")
+    if after.status is not (before.status if before else JobStatus.RUNNING):
+        yield f"job {after.status}" + (f": {short_line(after.reason)}" if after.reason else "")
+
+
+def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
+    if not is_preflight(new.task.work):
+        return
+    if old is None:
+        yield "preflight: trying the job's commands before any agent starts"
+    if isinstance(new.result, Checked) and (old is None or old.result is None):
+        yield f"preflight: {short_line(new.result.reason)}"
+        if new.result.executed:  # the further lines are warnings, not the output of a failed command
+            yield from map(plain, new.result.reason.splitlines()[1:])
+
+
+def _prepare_runs(before: JobState | None, after: JobState) -> Iterator[str]:
+    known = before.prepare_runs[-1].number if before and before.prepare_runs else 0
+    for run in (run for run in after.prepare_runs if run.number > known):
+        state = after.tasks.get(run.task_id)
+        what = f"{state.task.role} {plain(label_of(state))}".rstrip() if state else "gate"
+        yield f"{what}: prepare runs: {short_line(run.reason)}"
+
+
+def _order_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
+    new = task.state
+    if isinstance(new.result, Planned) and (old is None or old.result is None):
+        yield from (f"planned {spec_line(planned)}" for planned in new.result.tasks)
+    elif old is None and new.waits_for_needs:
+        yield needs_line(task)
+    elif old is not None and old.is_blocked and not new.is_blocked and new.status.is_open:
+        yield f"{new.task.role} {plain(label_of(new))}: its needs are met"
+
+
+def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
+    new = task.state
+    is_quiet = new.task.role in (GIT_ROLE, MERGE_ROLE) or is_preflight(new.task.work)
+    if is_quiet and new.status is TaskStatus.DONE:
+        return
+    what = f"{new.task.role} {plain(label_of(new))}".rstrip()
+    if new.question is not None and (old is None or old.question != new.question):
+        yield f"{what} asks: " + "\n".join(question_lines(new))
+    elif step := review_progress(old, new):
+        yield f"{what}: {short_line(step)}"
+    elif old is not None and new.task.round > old.task.round and new.acceptance is None:
+        yield f"{what}: round {new.task.round}" + (f": {short_line(new.reason)}" if new.reason else "")
+    elif (old is None or old.status is not new.status) and not new.status.is_open:
+        said = new.reason or task.answer
+        yield f"{what}: {new.status}" + (f": {short_line(said)}" if said else "")
+
+
+def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
+    """Yield a line for each role and cause of the tasks that were newly delayed."""
+    found: dict[tuple[str, str], list[TaskState]] = {}
+    for task_id, state in after.tasks.items():
+        old = before.tasks.get(task_id) if before else None
+        is_delayed = state.status.is_open and any(one.round == state.task.round for one in state.troubles)
+        if is_delayed and (old is None or old.troubles != state.troubles):
+            found.setdefault((state.task.role, cause_of(trouble_of(state))), []).append(state)
+    for (role, _), states in found.items():
+        others = f" and {len(states) - 1} more" if len(states) > 1 else ""
+        what = f"{role} {plain(subject_of(states[0].task))}".rstrip()
+        yield f"{what}{others}: delayed: {short_line(trouble_of(states[0]))}"
+
+
+def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
+    """Yield a line for a new pause, and for the end of a pause of the whole fleet."""
+    reason = after.pause_reason(after.updated_at)
+    if reason and (before is None or before.pause_reason(after.updated_at) != reason):
+        yield f"paused: {plain(reason)}"
+    old, new = (before or after).pauses, after.pauses
+    if old.reported == new.reported and new.total_ms > old.total_ms:
+        length = duration((new.total_ms - old.total_ms) / 1000)
+        yield f"the fleet was interrupted; all deadlines are {length} later"
+
+
+def gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield a line for each event at the gate between two views, and for new commits on the branch."""
+    yield from gate_changes(view.job, before.observed.gate if before else None, view.observed.gate)
+    old, new = before.job.published if before else None, view.job.published
+    held = old.commits if old else view.job.since  # what earlier jobs have published is no news
+    if new is not None and not view.job.ended and new.commits > held:
+        yield f"published {plain(new.branch)}: {counted(new.commits, 'commit')}"
+
+
+def edits(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield a line for each coding agent that has edited a file, or begun to wait, between two views."""
+    for task_id, activity in view.observed.activities.items():
+        known = before.observed.activities.get(task_id) if before else None
+        has_edited = activity.files and (known is None or known.files != activity.files)
+        waits = activity.waiting and (known is None or cause_of(known.waiting) != cause_of(activity.waiting))
+        if has_edited or waits:
+            yield describe_activity(view.job.tasks[task_id], activity)

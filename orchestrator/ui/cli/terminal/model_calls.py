@@ -1,0 +1,59 @@
+"""Formats the model calls of a task, with their prompts and replies."""
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+from codeconvoy.orchestrator.fleet.wording import duration
+from codeconvoy.orchestrator.views.cost import cost_of
+from codeconvoy.orchestrator.views.history.conversations import ModelCall
+
+HASH_CHARS = 12
+"""The number of characters that are shown of a hash."""
+
+
+def turn_lines(turns: Sequence[ModelCall], *, texts: bool) -> Iterator[str]:
+    """Yield a line for each call, and with `texts` its prompt and reply."""
+    for turn in turns:
+        yield _call_line(turn)
+        if texts:
+            yield from _text_lines(turn)
+
+
+def _call_line(turn: ModelCall) -> str:
+    call, usage = turn.call, turn.call.usage
+    parts = [
+        f"round {call.round}",
+        datetime.fromtimestamp(call.at / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC"),
+        call.server,
+        call.outcome + (" (recorded)" if call.recorded else "") + (f": {call.reason}" if call.reason else ""),
+        duration(call.seconds),
+    ]
+    if usage is not None:
+        guessed = ", a guess" if call.usage_estimated else ""
+        parts.append(f"{'nothing paid, ' if call.recorded else ''}{cost_of(usage)}{guessed}")
+    parts.append(f"sha256 {call.prompt[:HASH_CHARS]}" + ("" if turn.prompt else " (not kept any more)"))
+    return "  " + "  ".join(parts)
+
+
+def _text_lines(turn: ModelCall) -> Iterator[str]:
+    if turn.prompt is not None:
+        yield from _message_lines("system", turn.prompt.system)
+        for message in turn.prompt.messages:
+            yield from _message_lines(message.role, message.content)
+    if turn.call.usage is not None:
+        yield from _message_lines("reply", "(not kept any more)" if turn.reply is None else turn.reply)
+    yield ""
+
+
+def _message_lines(by: str, text: str) -> Iterator[str]:
+    yield f"    --- {by}"
+    yield from (f"    {line}" for line in text.splitlines())
+
+
+def turn_json(turn: ModelCall, *, texts: bool) -> dict[str, Any]:
+    """Return a call as plain values, and with `texts` its prompt and reply."""
+    call = turn.call
+    found: dict[str, Any] = {name: getattr(call, name) for name in call.__struct_fields__}
+    found["kept"] = turn.prompt is not None
+    return found | ({"asked": turn.prompt, "answered": turn.reply} if texts else {})

@@ -1,0 +1,148 @@
+"""Formats the summary of a job that has ended."""
+
+import shlex
+from collections.abc import Iterator
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
+from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
+from codeconvoy.orchestrator.ui.cli.terminal.progress import TROUBLES_SHOWN
+from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
+from codeconvoy.orchestrator.views.cost import budget_line
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, subject_of
+from codeconvoy.schemas.budget import NANO, dollars
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobMode
+from codeconvoy.workers.git.source import Remote, locate
+
+_MERGED = {
+    Strategy.THREE_WAY: "by git",
+    Strategy.STRUCTURAL: "by structure",
+    Strategy.SEMANTIC: "by the merger",
+    Strategy.REWORK: "by the later agent",
+    Strategy.HUMAN: "by a person",
+    Strategy.LAST_WRITER_WINS: "later edit taken",
+    Strategy.FIRST_WRITER_WINS: "earlier edit taken",
+}
+
+
+def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str, str]]:
+    """Yield the name and the value of each row: what is on the job's branch, and why the rest is not.
+
+    `directory` is where the user is: git's commands need no path in the repository itself.
+    """
+    job = view.job
+    yield "job", job.job_id
+    yield "status", str(job.status)
+    yield "reason", plain(job.reason)
+    yield from _commands(job)
+    if job.spec is not None and job.spec.plan_only and job.planned is not None:
+        yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
+    else:
+        yield from _results(view)
+    for state in view.weakening_tasks:
+        yield "weakened", plain(f"by {subject_of(state.task)}")
+        yield from (("", plain(line)) for line in describe_findings(state.weakened))
+    yield from gate_summary(view)
+    for task in view.tasks:
+        if task.answer:
+            yield "answer", f"{plain(subject_of(task.state.task))}: {plain(task.answer)}"
+        yield from zip(("question", ""), question_lines(task.state), strict=False)
+    yield from (("warning", plain(warning)) for warning in view.warnings)
+    troubles = view.troubles
+    for trouble in [one for one in troubles if one.reason not in job.reason][:TROUBLES_SHOWN]:
+        yield "trouble", short_line(str(trouble))
+    if troubles:
+        yield "tasks", f"`convoy tasks {job.job_id[:SHORT_ID]}` lists what is not done, and why"
+    yield from view.next_commands.items()
+    if job.imported and job.imported.skipped:
+        first, files = job.imported.skipped[0], counted(len(job.imported.skipped), "file")
+        yield "skipped", f"{files}, such as {plain(first.path)}: {plain(first.reason)}"
+    yield "elapsed", duration(view.elapsed_seconds(now))
+    if line := budget_line(job):
+        yield "spent", f"{line}, in {counted(job.ledger.calls, 'call')}"
+    for reason, nano_usd in job.ledger.assumed.items():
+        yield "assumed", f"{dollars(nano_usd / NANO)}: {plain(reason)}"
+    yield from _whereabouts(view, directory)
+
+
+def _whereabouts(view: JobView, directory: str) -> Iterator[tuple[str, str]]:
+    job = view.job
+    if job.published is not None and job.published.commits and job.spec is not None:
+        yield "branch", f"{job.published.branch}, {counted(job.published.commits, 'commit')}"
+        base, branch = job.published.base_commit[:12], job.published.branch
+        for i, command in enumerate(_git_commands(job.spec.repository, base, branch, directory)):
+            yield "" if i else "look", command
+    if (link := view.pull_request) is not None and (described := describe_link(link)):
+        yield "pr", plain(described)
+
+
+def _git_commands(repository: str, base: str, branch: str, directory: str) -> Iterator[str]:
+    """Yield the commands that show a branch. The branch of a remote repository is fetched first."""
+    git, tip, where = "git", shlex.quote(branch), locate(repository)
+    if isinstance(where, Remote):
+        yield f"git fetch {shlex.quote(where.url)} {tip}"
+        tip = "FETCH_HEAD"
+    elif str(where.path) != directory:
+        git = f"git -C {shlex.quote(str(where.path))}"
+    yield f"{git} log --stat {base}..{tip}"
+    yield f"{git} diff {base}..{tip}"
+
+
+def _commands(job: JobState) -> Iterator[tuple[str, str]]:
+    """Yield what the preflight has found, and how to look into a failed command."""
+    found, has_failed = preflight_of(job), job.status in (JobStatus.FAILED, JobStatus.PARTIAL)
+    for last in job.prepare_runs[-1:]:
+        yield "prepare", f"{counted(last.number, 'run')}; last reason: {short_line(last.reason)}"
+    if found is not None and not found.executed:
+        yield "preflight", "`convoy shell` opens the same sandbox; --no-preflight starts the agents anyway"
+    elif found is not None and not found.passed:
+        yield "preflight", plain(found.reason)
+        if has_failed and found.remedy:
+            yield "", plain(found.remedy)
+    if has_failed and job.imported and job.spec and (job.spec.prepare or job.spec.check):
+        yield "output", f"`convoy output {job.job_id[:SHORT_ID]}` prints all output of prepare and the check"
+
+
+def _overlaps(view: JobView) -> Iterator[tuple[str, str]]:
+    """Yield the work of others that agents have undone on purpose, and that was kept from being undone."""
+    for name, is_undone, what in (
+        ("undone", True, "removed or rewrote the work of others, after a notice, in"),
+        ("restored", False, "had written over the work of others, which was merged back into"),
+    ):
+        found = [(state, one) for state, one in view.overlaps if one.is_undone is is_undone]
+        for state, overlap in found[:TROUBLES_SHOWN]:
+            yield name, plain(f"'{subject_of(state.task)}' {what} {describe_overlap(overlap)}")
+        if (more := len(found) - TROUBLES_SHOWN) > 0:
+            yield "", f"and {more} more: convoy watch {view.job.job_id[:SHORT_ID]} -o json"
+
+
+def _results(view: JobView) -> Iterator[tuple[str, str]]:
+    """Yield the rows about changes, merges, reviews and tests."""
+    job, changed = view.job, view.files_changed
+    roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
+    total = len(set().union(*changed.values()))
+    yield "changed", f"{total} file{'s' * (total != 1)}" + (f": {roles}" if roles else "")
+    if resolved := job.tally.resolved:
+        merged = sorted(resolved.items(), key=lambda one: -one[1])
+        ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in merged)
+        total = sum(resolved.values())
+        yield "merged", f"{total} edit{'s' * (total != 1)} of files that others edited at once: {ways}"
+    yield from _overlaps(view)
+    if job.tally.rules:
+        yield "rules", plain(", ".join(job.tally.rules))
+    if unresolved := job.tally.unresolved:
+        tries = sorted(unresolved.items(), key=lambda one: -one[1])
+        yield "conflicts", f"{job.tally.conflicts}; failed tries: " + ", ".join(f"{n} {c}" for n, c in tries)
+    if job.spec is not None and job.spec.accept.reviewers:
+        yield "reviews", review_summary(job)
+    elif job.spec is not None and job.spec.pipeline.review and JobMode.FILES in job.spec.mode:
+        approved, asked = view.files_approved
+        yield "reviews", f"{approved} of {asked} changed files approved"
+    if (tests := view.tests).asked:
+        yield "tests", plain(str(tests))

@@ -1,0 +1,63 @@
+"""Formats tasks."""
+
+from collections.abc import Iterator, Sequence
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
+from codeconvoy.orchestrator.views.history.conversations import ModelCall
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job_spec import TaskSpec
+
+
+def unique_length(ids: Sequence[str]) -> int:
+    """Return the length of the shortest prefix that distinguishes these ids, at least `SHORT_ID`."""
+    apart = len(set(ids))
+    lengths = range(SHORT_ID, max(map(len, ids), default=SHORT_ID))
+    return next((n for n in lengths if len({one[:n] for one in ids}) == apart), lengths.stop)
+
+
+def needs_line(task: TaskView) -> str:
+    """Describe a task that waits for its needs."""
+    return f"{task.state.task.role} {plain(label_of(task.state))}: {short_line(task.waiting)}"
+
+
+def spec_line(task: TaskSpec, job_goal: str = "") -> str:
+    """Describe a task of a job file or a plan in one line."""
+    name = f"[{task.id}] " if task.id else ""
+    needs = f", needs {', '.join(task.needs)}" if task.needs else ""
+    return plain(f"{name}{task.path or short_line(task.goal or job_goal)}: {task.role}{needs}")
+
+
+def question_lines(state: TaskState) -> Iterator[str]:
+    """Yield the open question of a task, and the command that answers it."""
+    if state.question is not None:
+        yield plain(state.question.text)
+        yield f'Answer it: convoy answer {state.task.task_id[:SHORT_ID]} "…"'
+
+
+def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
+    """Yield the lines of `convoy task show`."""
+    job, state, task = view.job, view.state, view.state.task
+    reason = state.reason or view.trouble or view.waiting
+    goal = task.goal.partition("\n")[0]
+    calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they were kept long enough"
+    yield f"task    {task.task_id}, round {task.round}: {goal}"
+    yield f"for     {task.role} {task.path}"
+    yield f"status  {state.status}" + (f": {reason}" if reason else "")
+    if state.needs:
+        yield f"needs   {', '.join(view.needs)}"
+    yield f"job     {task.job_id}  {job.status}"
+    if answer := view.answer:
+        yield f"answer  {answer}"
+    for message in task.messages:
+        yield f"message {message.by or 'convoy'}: {message.text}"
+    for name, line in zip(("asks", ""), question_lines(state), strict=False):
+        yield f"{name:<8}{line}"
+    if (work := task.review) is not None:
+        earlier = [f"earlier {ballot}" for ballot in work.earlier_votes]
+        for line in (*earlier, *([f"reply   {work.reply}"] if work.reply else ())):
+            yield line.replace("\n", "\n          ")
+    for ballot in view.votes:
+        yield f"vote    {ballot}".replace("\n", "\n          ")
+    yield f"calls   {calls}"

@@ -1,0 +1,278 @@
+"""`make demo`: a whole fleet on a real job, audited at the end.
+
+The fleet is that of `convoy up`, and the job goes through the logs like any other. The demo fails unless the
+agents have really collided and the audit is clean.
+"""
+
+import asyncio
+import os
+import shutil
+import signal
+import sys
+import time
+import uuid
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+import typer
+from rich.console import Console
+from rich.live import Live
+
+from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
+from codeconvoy.orchestrator.admin.audit.audit import audit
+from codeconvoy.orchestrator.admin.audit.report import Report
+from codeconvoy.orchestrator.fleet.connection import Connection, connect, roles_of
+from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.hosting.local.local_fleet import (
+    bring_up,
+    child_environment,
+    create_topics,
+    fleet_services,
+    only_here,
+    settings_at,
+)
+from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State, Supervisor, stop_or_hurry
+from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
+from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.ui.cli import INTERRUPTED, report, report_bug, set_up_output
+from codeconvoy.orchestrator.ui.cli.boards import passing_board
+from codeconvoy.orchestrator.ui.cli.commands.audit import show, sources_of
+from codeconvoy.orchestrator.ui.cli.commands.up import FORCES, BrokerChoice
+from codeconvoy.orchestrator.ui.cli.common import stdout
+from codeconvoy.orchestrator.ui.cli.terminal.progress import progress, status_line
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.watching import follow
+from codeconvoy.orchestrator.ui.demo.repository import download, make_repository, uncompilable
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.written_tests import KeptTests
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+
+HERE = Path(__file__).resolve().parent
+"""This directory. Its data files exist only in a clone of the project."""
+PREFIX = "convoy-demo"
+"""The demo's own topic prefix, so that it disturbs no other fleet on a shared Kafka."""
+UP_SECONDS = 240.0
+"""Timeout for the fleet's processes to start."""
+LINE_SECONDS = 5.0
+"""Interval between progress lines if there is no terminal."""
+LEAST_FILES, LEAST_CONFLICTS, LEAST_REWORKS = 5, 10, 1
+"""Minimum numbers for a successful demo: files changed by each role, proposals that met concurrent changes,
+and proposals that git could not merge."""
+NO_KAFKA = (
+    "a real Kafka. The demo used a mock broker, which forgets everything when it stops. With a real one, "
+    "you can kill any process of a fleet, and no work is lost. The first lines above have the reason"
+)
+
+
+def demo(
+    broker: Annotated[BrokerChoice, typer.Option(help="As for `convoy up`.")] = BrokerChoice.AUTO,
+) -> None:
+    """Modernise docutils 0.16 with a fleet of rule-based agents that edit the same files at once."""
+    console = stdout()
+    home = load_settings().data / "demo"
+    settings = load_settings(data=home / "fleet", prefix=PREFIX)
+    with terminating(), ExitStack() as stack:
+        stack.enter_context(only_here(home))
+        console.print("Downloading docutils 0.16, and making it a git repository …")
+        job = _prepare(home)
+        connection = bring_up(settings, FORCES[broker], partial(console.print, soft_wrap=True), stack)
+        looked = preview(load(job), roles_of(settings), settings.cache)
+        roles = {role for stage in _stages(looked) for role in stage}
+        services = fleet_services(settings.data.resolve(), sorted(roles), 1)
+        has_mock = connection.embedded and broker is BrokerChoice.AUTO
+        lacking = partial(lacks, _sandbox_problem(), no_kafka=has_mock)
+        board = stack.enter_context(passing_board(settings_at(settings, connection), _refuse_job))
+        console.print(f"Watch it in a browser: {board.to()}", soft_wrap=True)
+        done = asyncio.run(_run(settings, connection, services, looked, console, lacking))
+    raise typer.Exit(done)
+
+
+def _refuse_job(spec: JobSpec) -> None:
+    raise BadInput("job", "the demo's fleet stops with the demo", "Run `convoy board` in your own repository")
+
+
+def _prepare(home: Path) -> Path:
+    """Make a fresh repository, and remove the log of an earlier demo. Return the job file beside the
+    repository."""
+    wheel = download(HERE / "requirements.txt", home / "downloads")
+    for old in ("fleet", "docutils"):
+        shutil.rmtree(home / old, ignore_errors=True)
+    make_repository(wheel, home / "docutils")
+    return Path(shutil.copy(HERE / "job.yaml", home / "job.yaml"))
+
+
+def _stages(looked: Preview) -> tuple[tuple[str, ...], ...]:
+    pipeline = looked.spec.pipeline
+    return pipeline.generate, pipeline.review, pipeline.test
+
+
+async def _run(
+    settings: Settings,
+    connection: Connection,
+    services: Sequence[Service],
+    looked: Preview,
+    console: Console,
+    lacking: Callable[[KeptTests], Iterator[str]],
+) -> int:
+    """Start the fleet and run the job. The fleet is always drained afterwards. Return an exit code."""
+    stop, hurry = asyncio.Event(), asyncio.Event()
+    end = partial(stop_or_hurry, stop, hurry)
+    supervisor = Supervisor(
+        services, child_environment(settings, connection), changed=partial(_tell, console)
+    )
+    with on_signals(end, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        async with connect(settings_at(settings, connection), os.environ) as fleet:
+            await create_topics(fleet)
+            keeping = asyncio.create_task(supervisor.run(stop, hurry))
+            working = asyncio.create_task(_work(fleet, supervisor.children, looked, console))
+            stopping = asyncio.create_task(stop.wait())
+            try:
+                await asyncio.wait({keeping, working, stopping}, return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                working.cancel()
+                console.print("Stopping the fleet …")
+                stop.set()
+                await keeping
+            stopping.cancel()
+            if working.cancelled() or not working.done():
+                return INTERRUPTED
+            job, problems = working.result()
+            _show_lacks(console, list(lacking(JobView(job).tests)))
+            return 1 if problems else 0
+
+
+def _sandbox_problem() -> Unavailable | None:
+    """Return why agents' tests can't run on this machine."""
+    try:
+        bubblewrap()
+    except Unavailable as problem:
+        return problem
+    return None
+
+
+def lacks(no_sandbox: Unavailable | None, tests: KeptTests, *, no_kafka: bool) -> Iterator[str]:
+    """Yield a line for each thing that this machine lacks, with what the demo leaves out because of it."""
+    if no_sandbox is not None:
+        written = f"The agents wrote {tests.asked} test files, and none was run: {no_sandbox.reason}"
+        yield f"a sandbox. {written}. {no_sandbox.remedy}"
+    if no_kafka:
+        yield NO_KAFKA
+
+
+def _show_lacks(console: Console, lines: Sequence[str]) -> None:
+    if lines:
+        console.print("\nThe demo can show more. This machine lacks:")
+    for line in lines:
+        console.print(f"- {plain(line)}.", soft_wrap=True)
+
+
+def _tell(console: Console, child: Child) -> None:
+    """Report a process that has exited unexpectedly."""
+    if child.state in (State.WAITING, State.CRASH_LOOP):
+        console.print(f"{child.service.name}: {child.state}, {plain(child.said)}", soft_wrap=True)
+
+
+async def _work(
+    fleet: Fleet, children: Sequence[Child], looked: Preview, console: Console
+) -> tuple[JobState, Sequence[str]]:
+    """Submit the job, follow it, audit it. Returns it, and what is not as it should be."""
+    began = time.monotonic()
+    console.print(
+        f"Starting {len(children)} processes: {', '.join(child.service.name for child in children)}"
+    )
+    await _wait_until_up(children)
+    console.print(f"The fleet is up after {time.monotonic() - began:.0f} s.")
+    # Workspaces outlive jobs: on a Kafka that is kept, a second demo must not go on from the first.
+    spec = msgspec.structs.replace(looked.spec, workspace=f"demo-{uuid.uuid4().hex[:12]}")
+    job_id = await submit(fleet, spec)
+    console.print(f"Job {job_id}: {len(looked.files)} files, {len(looked.tasks)} tasks to begin with")
+    job = await _follow(fleet, job_id, console)
+    for name, value in summary(JobView(job), now_ms()):
+        console.print(f"{name:<10}{value}", soft_wrap=True)
+    console.print("\nAudit: comparing all files, events and commits with the log of proposals")
+    audited = await audit(sources_of(fleet))
+    show(audited)
+    missing = list(_missing(job, audited))
+    console.print()
+    for line in missing:
+        console.print(f"Problem: {plain(line)}", soft_wrap=True)
+    if not missing:
+        console.print("The agents edited the same files at the same time, and no work was lost.")
+    return job, missing
+
+
+async def _wait_until_up(children: Sequence[Child]) -> None:
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + UP_SECONDS
+    while late := [child for child in children if child.state is not State.RUNNING]:
+        if clock() > deadline:
+            names = ", ".join(f"{child.service.name} ({child.state})" for child in late)
+            raise Unavailable(
+                "fleet", f"not up after {UP_SECONDS:.0f} s: {names}", f"See {late[0].service.log}"
+            )
+        await asyncio.sleep(0.1)
+
+
+async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
+    """Show the job until it has ended: a live view on a terminal, else a line now and then."""
+    live = Live(console=console, auto_refresh=False, transient=True) if console.is_terminal else None
+    said = 0.0
+
+    def show(before: JobView | None, view: JobView) -> None:
+        nonlocal said
+        if live is not None:
+            live.update(progress(view, now_ms(), ()), refresh=True)
+        elif time.monotonic() - said >= LINE_SECONDS:
+            said = time.monotonic()
+            stages = ", ".join(f"{stage} {count}" for stage, count in view.unit_counts.items())
+            console.print(f"  {status_line(view, now_ms())} ({stages})", soft_wrap=True)
+
+    with live or nullcontext():
+        return await follow(fleet, job_id, show, every_poll=True)
+
+
+def _missing(job: JobState, audited: Report) -> Iterator[str]:
+    """Yield the expected results that the demo did not produce."""
+    if job.spec is None or job.published is None or job.status is not JobStatus.SUCCEEDED:
+        yield f"the job ended as {job.status}: {job.reason}"
+    if not audited.clean:
+        yield f"the audit found {audited.found.total()} differences"
+    if job.tally.conflicts < LEAST_CONFLICTS:
+        yield f"{job.tally.conflicts} conflicts, expected at least {LEAST_CONFLICTS}"
+    if (reworked := job.tally.resolved.get(Strategy.REWORK, 0)) < LEAST_REWORKS:
+        yield f"{reworked} conflicts resolved by rework, expected at least {LEAST_REWORKS}"
+    if job.spec is None or job.published is None:
+        return
+    changed = JobView(job).files_changed
+    for role in job.spec.pipeline.generate:
+        if (count := len(changed.get(role, ()))) < LEAST_FILES:
+            yield f"{role} changed {count} files, expected at least {LEAST_FILES}"
+    with warnings.catch_warnings():
+        # Old code is full of them, and they are no errors.
+        warnings.simplefilter("ignore", SyntaxWarning)
+        yield from uncompilable(Path(job.spec.repository), job.published.commit)
+
+
+def main() -> None:
+    """Run the demo. Errors that are expected become a message and an exit code."""
+    set_up_output()
+    try:
+        typer.run(demo)
+    except ConvoyError as error:
+        sys.exit(report(error))
+    except KeyboardInterrupt:
+        sys.exit(INTERRUPTED)
+    except Exception as error:
+        raise SystemExit(report_bug(error)) from error

@@ -1,0 +1,16 @@
+"""Reads what a change has done to its files."""
+
+import asyncio
+
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.tasks.held_proposals import compare_files
+
+
+async def diff_of_change(files: FileReader, workspace: str, change: Change) -> str:
+    """Return a change as `git diff` prints it."""
+    sides = []
+    for number in (change.number - 1, change.number):
+        versions = [await files.version(workspace, file.path, number) for file in change.files]
+        sides.append(await files.fill(workspace, await files.workspaces.contents(workspace, versions)))
+    return (await asyncio.to_thread(compare_files, sides[0], sides[1])).diff

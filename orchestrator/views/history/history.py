@@ -1,0 +1,258 @@
+"""Reads the versions and events of a file, and the causes of a line."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from io import BytesIO
+from itertools import pairwise, takewhile
+
+import pygit2
+from pygit2.enums import DiffOption
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.views.decisions import arbitrations_of, votes_on
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.events import Event, EventType
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_spec import workspace_for
+from codeconvoy.schemas.paths import check_workspace, normalise
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Overlap, Worked
+from codeconvoy.schemas.topics import file_key
+from codeconvoy.schemas.votes import Ballot
+from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
+from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.source_code.charset import as_utf_8
+
+MAX_BEFORE = 5
+"""The number of earlier changes of a file that are named as causes."""
+_NUMBER = re.compile(r"\d{1,9}\Z")
+_SEE_LOG = "`convoy log FILE` shows what has happened to it"
+
+
+async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tuple[str, str]:
+    """Return the workspace and path that a user means.
+
+    Without a workspace it is the only one or, if the fleet has chosen them all for one repository, the one
+    that changed the file last.
+
+    Raises:
+        BadInput: the path can't be one, or there are several workspaces.
+    """
+    path = normalise(file, "FILE")
+    known = await workspaces.names()
+    if workspace is not None and check_workspace(workspace) in known:
+        return workspace, path
+    names = ", ".join(known) or "none"
+    if workspace is not None:
+        raise BadInput("--workspace", f"unknown workspace {workspace!r}", f"There are: {names}")
+    if len(known) > 1 and (latest := await _latest_chosen(workspaces, known, path)):
+        return latest, path
+    if len(known) != 1:
+        reason = f"there are several: {names}" if known else "no job has been submitted yet"
+        raise BadInput("--workspace", reason, "Name one with --workspace" if known else "See `convoy submit`")
+    return known[0], path
+
+
+async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str) -> str:
+    """Return the workspace that changed a file last, or else any file; empty if the user has to choose."""
+    views = [view for name in names if (view := await workspaces.view(name)) is not None]
+    ranked = []
+    for view in views:
+        stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
+        if not view.name.startswith(stems):
+            return ""
+        own = (change for change in await workspaces.changes(view.name) if not change.commit)
+        ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
+        ranked.append((max(ranks, default=(False, 0)), view.name))
+    return max(ranked)[1] if ranked else ""
+
+
+# Versions -------------------------------------------------------------------------------------------
+
+
+async def change_at(workspaces: Workspaces, workspace: str, at: str | None) -> int | None:
+    """Return the number of the last change at `at`, which is a number or a time; None for the present.
+
+    Raises:
+        BadInput: it is neither, or there is no such change.
+    """
+    if at is None:
+        return None
+    changes = await workspaces.changes(workspace)
+    if _NUMBER.match(at):
+        if int(at) > len(changes):
+            reason = f"there is no change {at}; the last one is {len(changes)}"
+            raise BadInput("--at", reason, "Leave --at out for the present")
+        return int(at)
+    try:
+        given = datetime.fromisoformat(at.removesuffix(" UTC"))
+        # As `convoy log` and `convoy why` print it: in UTC, and a second includes the changes made in it.
+        until = int((given if given.tzinfo else given.replace(tzinfo=UTC)).timestamp() * 1000)
+        until += 0 if given.microsecond else 999
+    except (ValueError, OverflowError, OSError):
+        remedy = "Give the number of a change, or a time such as 2026-03-01T14:30"
+        raise BadInput("--at", f"{at!a} is neither a change nor a time", remedy) from None
+    return max((change.number for change in changes if change.timestamp <= until), default=0)
+
+
+async def versions_of(fleet: Fleet, workspace: str, path: str, at: int | None) -> Sequence[SeenFile]:
+    """Return the versions of a file up to a change, oldest first and without contents.
+
+    Raises:
+        BadInput: it has never existed by then.
+    """
+    versions = await fleet.workspaces().versions(workspace, path)
+    if not any(file.entry for file in versions):
+        remedy = "Write its path from the root of the repository, as `git ls-files --full-name` does"
+        raise BadInput("FILE", f"workspace {workspace} has no {path}", remedy)
+    found = [file for file in versions if at is None or file.change <= at]
+    if not any(file.entry for file in found):
+        raise BadInput("FILE", f"workspace {workspace} has no {path} at change {at}", _SEE_LOG)
+    return found
+
+
+async def with_contents(fleet: Fleet, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
+    """Return the same files with their contents, from the log or from git."""
+    return await FileReader(fleet.workspaces(), fleet.cache).fill(
+        workspace, await fleet.workspaces().contents(workspace, files)
+    )
+
+
+# Events ---------------------------------------------------------------------------------------------
+
+
+async def events_of(log: LogReader, workspace: str, path: str) -> Sequence[Event]:
+    """Return the events of a file in their order, each once."""
+    found: dict[str, Event] = {}
+    async for _, event in log.of_key(log.topics.events, file_key(workspace, path), Event):
+        found.setdefault(event.event_id, event)
+    return sorted(found.values(), key=lambda event: event.proposal)
+
+
+# Causes ---------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Causes:
+    """Why a line is as it is."""
+
+    path: str
+    line: int
+    text: str
+    change: Change
+    """The change that wrote the line."""
+    proposed: Proposed | None
+    """The record of the change; None if it was erased."""
+    job: JobState | None
+    task: TaskState | None
+    before: Sequence[Change]
+    """The changes of the file that it builds on, the latest first."""
+    reviews: Sequence[Event]
+    tests: Sequence[Event]
+    """The test runs of versions that include the change."""
+
+    @property
+    def round(self) -> int:
+        """The round in which the agent wrote the change. An accepted change lands in a later one."""
+        return self.proposed.approval.round if self.proposed and self.proposed.approval else self.change.round
+
+    @property
+    def overlaps(self) -> Sequence[Overlap]:
+        """The concurrent work that the change's author had written over."""
+        result = self.proposed.result if self.proposed else None
+        return result.overlaps if isinstance(result, Worked) else ()
+
+    @property
+    def votes(self) -> Sequence[Ballot]:
+        """The votes by which the change was accepted, and those of people on its file."""
+        accepted = self.proposed.approval.ballots if self.proposed and self.proposed.approval else ()
+        return (*accepted, *(arbitrations_of(self.job, self.path, self.change.number) if self.job else ()))
+
+    @property
+    def earlier_votes(self) -> Sequence[Ballot]:
+        """The votes on earlier versions of the change."""
+        votes = votes_on(self.job, self.task) if self.job and self.task else ()
+        return tuple(takewhile(lambda ballot: ballot not in self.votes, votes))
+
+
+async def causes_of(
+    fleet: Fleet, log: LogReader, workspace: str, path: str, line: int, at: int | None
+) -> Causes:
+    """Find the causes of a line.
+
+    Args:
+        fleet: reads the projection.
+        log: reads events.
+        workspace: the file's workspace.
+        path: the file.
+        line: from 1.
+        at: the change after which the file is meant; None: as it is now.
+
+    Raises:
+        BadInput: there is no such file or line, or no change has written it.
+    """
+    versions = await with_contents(fleet, workspace, await versions_of(fleet, workspace, path, at))
+    contents = [as_utf_8(file.content or b"") for file in versions]
+    lines = contents[-1].splitlines()
+    if not 1 <= line <= len(lines):
+        raise BadInput("LINE", f"{path} has {len(lines)} lines", "Lines count from 1")
+    number = versions[writer_of(contents, line)].change
+    if not number:
+        reason = f"line {line} of {path} is as the workspace's base commit has it"
+        raise BadInput("LINE", reason, "See `git blame`")
+    changes = {change.number: change for change in await fleet.workspaces().changes(workspace)}
+    change = changes[number]
+    log_records = RecordReader(fleet.bus.reader(), fleet.codec, fleet.topics)
+    record = await log_records.proposal(workspace, change.offset)
+    job = await fleet.jobs().job(change.job_id) if change.job_id else None
+    events = [event for event in await events_of(log, workspace, path) if event.snapshot >= number]
+    tests = [
+        event
+        for test_path in tests_for(job, path)
+        for event in await events_of(log, workspace, test_path)
+        if event.event_type is EventType.TEST_EXECUTED and event.snapshot >= number
+    ]
+    return Causes(
+        path=path,
+        line=line,
+        text=lines[line - 1].decode("utf-8", "replace"),
+        change=change,
+        proposed=record.payload if record is not None and isinstance(record.payload, Proposed) else None,
+        job=job,
+        task=job.tasks.get(change.task_id) if job is not None else None,
+        before=[changes[file.change] for file in reversed(versions) if 0 < file.change < number][:MAX_BEFORE],
+        reviews=[event for event in events if event.event_type is EventType.REVIEW_SUBMITTED],
+        tests=tests,
+    )
+
+
+def writer_of(contents: Sequence[bytes], line: int) -> int:
+    """Return the index of the version that brought a line of the last one.
+
+    Args:
+        contents: all versions, the first one first.
+        line: from 1.
+    """
+    return writers_of(contents)[:line][-1]  # to git, a carriage return alone does not end a line
+
+
+def writers_of(contents: Sequence[bytes]) -> list[int]:
+    """Return for each line of the last version the index of the version that added it."""
+    writers = [0] * len(BytesIO(contents[0]).readlines())
+    for index, (old, new) in enumerate(pairwise(contents), 1):
+        patch = pygit2.Patch.create_from(old, new, flag=DiffOption.FORCE_TEXT, context_lines=0)
+        for hunk in reversed(patch.hunks):
+            # Of a hunk that only adds lines, `old_start` is the line before them.
+            first = hunk.old_start - bool(hunk.old_lines)
+            writers[first : first + hunk.old_lines] = [index] * hunk.new_lines
+    return writers
+
+
+def tests_for(job: JobState | None, path: str) -> Sequence[str]:
+    """Return the tests that a job has for a file."""
+    units = job.units.values() if job is not None else ()
+    return sorted({unit.test_path for unit in units if unit.path == path and unit.test_path})

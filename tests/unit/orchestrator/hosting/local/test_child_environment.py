@@ -1,0 +1,15 @@
+"""The environment of a local fleet's processes."""
+
+import pytest
+
+from codeconvoy.orchestrator.fleet.connection import Connection
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.local.local_fleet import child_environment
+
+
+@pytest.mark.parametrize(("given", "seconds"), [("3600", 5), ("1", 1)])
+def test_a_local_fleet_stops_quickly_whatever_the_grace_period(tmp_path, given, seconds):
+    connection = Connection(kafka="", redis="", prefix="p", partitions=1)
+    settings = load_settings(data=tmp_path, grace_seconds=given)
+    environment = child_environment(settings, connection, {"CONVOY_GRACE_SECONDS": given})
+    assert float(environment["CONVOY_GRACE_SECONDS"]) == seconds

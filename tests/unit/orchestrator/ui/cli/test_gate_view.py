@@ -1,0 +1,36 @@
+"""What users see of a gate."""
+
+from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes, gate_lines, gate_summary
+from codeconvoy.orchestrator.views.gate import queue_places
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.schemas.workspace.state import NEW_GATE, GateState, QueueEntry, RunningCheck
+from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+
+
+def test_a_queued_proposal_is_shown_while_it_is_checked_and_after_a_cancel():
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="agent", goal="Add a cache"),), pipeline=EDITS_ONLY))
+    world.imports()
+    task = world.one(EditWork)[0].task_id
+    world.say(Queued(task_id=task, round=1, proposal=1))
+    gate = GateState(
+        queue=tuple(QueueEntry(job_id="", task_id=one, round=1, proposal=1, since=0) for one in (task, "b")),
+        running=(RunningCheck(run_id="r", head=2, tasks=(task,), since=1_000),),
+        green=2,
+        flaky=1,
+        flaky_tests=("test_retry",),
+    )
+    assert list(gate_lines(world.state, gate, 4_000)) == [
+        "2 queued, green at change 2, 0 sent back",
+        "checking 1 proposal (Add a cache), for 3.0 s",
+        "the check has failed and then passed on the same files, 1 time: test_retry",
+    ]
+    assert [len(list(gate_changes(world.state, before, gate))) for before in (NEW_GATE, gate)] == [2, 0]
+    assert queue_places(gate) == {task: "1 of 2 at the gate, being checked", "b": "2 of 2 at the gate"}
+    world.cancel()
+    world.answer_voids()
+    assert dict(gate_summary(JobView(world.state))) == {
+        "queued": f"Add a cache: convoy task rescue {task[:8]}"
+    }

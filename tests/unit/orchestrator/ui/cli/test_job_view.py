@@ -1,0 +1,296 @@
+"""What people and programs are shown of a job, from its submission to its end."""
+
+import io
+from itertools import pairwise
+from pathlib import Path
+
+import msgspec
+import pytest
+from rich.console import Console
+
+from codeconvoy.orchestrator.fleet.wording import duration
+from codeconvoy.orchestrator.ui.cli.commands.tasks import TaskFilter
+from codeconvoy.orchestrator.ui.cli.terminal.events import changes, edits
+from codeconvoy.orchestrator.ui.cli.terminal.progress import progress, status_line
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
+from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import goal_of, short_goal
+from codeconvoy.orchestrator.views.waiting import Observations, awaited_roles
+from codeconvoy.schemas.budget import Amounts
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import Budget, Pipeline, Retry, TaskSpec
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import EditWork, TestWork
+from codeconvoy.workers.agents.coding.progress import Activity
+from tests.support.job_world import EDITS_ONLY, JobWorld, spec
+
+
+def rendered(job: JobState, now: int, **activities: Activity) -> str:
+    console = Console(file=io.StringIO(), width=150, force_terminal=False)
+    console.print(progress(JobView(job, Observations(activities)), now, ("something happened",)))
+    assert isinstance(console.file, io.StringIO)
+    return console.file.getvalue()
+
+
+def standstill(job: JobState, running: list[str]) -> str:
+    return JobView(job, Observations(absent_roles=awaited_roles(job) - set(running))).standstill
+
+
+def finished(repository: str = "/repo") -> JobWorld:
+    world = JobWorld(spec(repository=repository, pipeline=Pipeline(review=("reviewer",), test=())))
+    world.imports("a.py", "b.py")
+    for path in ("a.py", "b.py"):
+        world.writes(world.one(EditWork, path))
+    world.now += 65_000
+    for path in ("a.py", "b.py"):
+        world.votes(path=path)
+    world.ends(JobStatus.SUCCEEDED)
+    return world
+
+
+def test_a_job_is_shown_from_look_to_look() -> None:
+    world = JobWorld(spec(pipeline=EDITS_ONLY))
+    looks = [world.state]
+    world.imports("a.py", "b.py")
+    looks.append(world.state)
+    world.writes(world.one(EditWork, "a.py"))
+    looks.append(world.state)
+    world.void(world.one(EditWork, "b.py")[0], "the model\x1b[2J refused\nat length")
+    looks.append(world.state)
+    world.ends(JobStatus.PARTIAL)
+    looks.append(world.state)
+    shown = [list(changes(JobView(before), JobView(after))) for before, after in pairwise(looks)]
+    assert shown == [
+        ["begins at commit c0ffee, 2 files"],
+        ["generator a.py: done", "a.py done"],
+        [
+            "generator b.py: failed: the model\\x1b[2J refused",
+            "b.py failed: generator: the model\\x1b[2J refused",
+            "job ending",
+        ],
+        ["job partial: 1 of 2 files done; b.py: generator: the model\\x1b[2J refused"],
+    ]
+    assert list(changes(JobView(world.state), JobView(world.state))) == []
+
+
+def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
+    world = JobWorld(spec(pipeline=EDITS_ONLY))
+    world.imports("a.py")
+    looks = [world.state]
+    task, _ = world.one(EditWork)
+    world.merges(task)
+    looks.append(world.state)
+    world.send_back(task, "both changed f", Strategy.THREE_WAY)
+    looks.append(world.state)
+    shown = [list(changes(JobView(before), JobView(after))) for before, after in pairwise(looks)]
+    assert shown == [
+        ["conflict on a.py: git merges it"],
+        ["generator a.py: round 2: both changed f", "conflict on a.py: its author does it again"],
+    ]
+    assert "0 changes, 1 conflict open" in status_line(JobView(world.state), world.now)
+    world.writes(world.one(EditWork))
+    world.ends(JobStatus.SUCCEEDED)
+    lines = dict(summary(JobView(world.state), 0))
+    assert lines["merged"] == "1 edit of files that others edited at once: 1 by the later agent"
+    assert lines["conflicts"] == "1; failed tries: three_way 1"
+
+
+def test_progress_shows_where_everything_stands() -> None:
+    world = JobWorld(spec(pipeline=EDITS_ONLY))
+    world.imports("a.py", "b.py")
+    world.writes(world.one(EditWork))
+    shown = rendered(world.state, world.now + 2_000)
+    assert "running 2.0 s: 1/2 units, 1 change" in shown
+    assert "generate 1  done 1" in shown
+    assert "generator" in shown and "dispatched 1  done 1" in shown
+    assert "something happened" in shown
+
+
+def test_coding_agents_are_shown_at_work() -> None:
+    task = TaskSpec(role="claude-code", goal="Add type hints\nto storage")
+    world = JobWorld(spec(files=(), tasks=(task,)))
+    world.imports()
+    job, task_id = world.state, world.one(EditWork)[0].task_id
+    before = JobView(job)
+    look = JobView(
+        job, Observations({task_id: Activity(step="Edit a.py", files=("a.py",), cost_usd=0.125, tokens=9)})
+    )
+    line = "claude-code Add type hints: 1 file edited, $0.12: Edit a.py"
+    assert list(edits(before, look)) == [line]
+    assert list(edits(look, look)) == []
+    assert line in rendered(job, world.now, **look.observed.activities)
+
+
+def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex", goal="Why is it slow?"),)))
+    world.imports()
+    before, (task, _) = world.state, world.one(EditWork)
+    found = msgspec.structs.replace(
+        before.tasks[task.task_id], status=TaskStatus.DONE, result=Worked(summary="It is not.")
+    )
+    after = msgspec.structs.replace(before, tasks=before.tasks.updated({task.task_id: found}))
+    assert list(changes(JobView(before), JobView(after))) == ["codex Why is it slow?: done: It is not."]
+    assert dict(summary(JobView(after), 0))["answer"] == "Why is it slow?: It is not."
+
+
+def test_the_time_of_the_end_stays() -> None:
+    world = finished()
+    assert JobView(world.state).elapsed_seconds(world.now + 10**9) == 65.0
+    world.now += 50_000
+    world.cancel()
+    assert JobView(world.state).elapsed_seconds(world.now) == 65.0
+
+
+def test_the_summary_says_what_became_of_it_and_how_to_look(tmp_path: Path) -> None:
+    world = finished("/re po")
+    lines = dict(summary(JobView(world.state), world.now))
+    assert lines["status"] == "succeeded"
+    assert lines["changed"] == "2 files: generator 2", "the imports are none"
+    assert "merged" not in lines and "trouble" not in lines and "tests" not in lines
+    assert lines["reviews"] == "2 of 2 changed files approved"
+    assert lines["elapsed"] == "1 min 05 s"
+    assert lines["branch"] == "b, 1 commit"
+    assert lines["look"] == "git -C '/re po' log --stat c0ffee..b"
+    assert lines[""] == "git -C '/re po' diff c0ffee..b"
+    here = dict(summary(JobView(world.state), world.now, "/re po"))
+    assert here["look"] == "git log --stat c0ffee..b"
+
+
+def test_the_summary_of_goals_leaves_out_the_reviews_of_files() -> None:
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex"),), pipeline=Pipeline()))
+    world.imports()
+    assert "reviews" not in dict(summary(JobView(world.state), world.now))
+
+
+@pytest.mark.parametrize("url", ["https://h/r.git", "git@h:me/r.git"])
+def test_the_branch_of_a_remote_repository_is_fetched_to_look_at_it(url: str) -> None:
+    lines = list(summary(JobView(finished(url).state), 0))
+    assert lines[-3:] == [
+        ("look", f"git fetch {url} b"),
+        ("", "git log --stat c0ffee..FETCH_HEAD"),
+        ("", "git diff c0ffee..FETCH_HEAD"),
+    ]
+
+
+def test_the_summary_counts_what_is_on_the_branch_and_names_the_cause_of_the_rest() -> None:
+    missing = "no module named urllib3 in the sandbox"
+    world = JobWorld(spec(pipeline=Pipeline(test=("tester",)), max_rounds=1))
+    world.imports("a.py", "b.py", "c.py", "d.py")
+    for path, outcome in (("a.py", "passed"), ("b.py", "not_executed")):
+        world.writes(world.one(EditWork, path))
+        world.votes(path=path)
+        world.writes(world.one(TestWork))
+        world.runs(outcome, cause=missing if outcome != "passed" else "")
+    world.reverts()
+    world.writes(world.one(EditWork, "c.py"))
+    world.votes(False, path="c.py")
+    world.reverts()
+    world.void(world.one(EditWork, "d.py")[0], "HTTP 401: wrong key")
+    world.ends(JobStatus.PARTIAL)
+    lines = list(summary(JobView(world.state), world.now))
+    assert ("changed", "2 files: generator 2") in lines
+    assert ("reviews", "2 of 2 changed files approved") in lines
+    assert ("tests", f"1 of 2 kept: {missing}") in lines
+    assert ("trouble", "generator: 1 task failed: HTTP 401: wrong key") in lines
+    assert ("tasks", "`convoy tasks job` lists what is not done, and why") in lines
+    told = msgspec.json.decode(msgspec.json.encode(job_json(JobView(world.state), world.now)))
+    assert told["tests"] == {"asked": 2, "kept": 1, "missing": {missing: 1}}
+    assert told["changed"] == {"generator": 2}
+    assert told["troubles"] == [
+        {"role": "generator", "status": "failed", "tasks": 1, "reason": "HTTP 401: wrong key"}
+    ]
+
+
+def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
+    world = JobWorld(spec(pipeline=EDITS_ONLY))
+    world.imports("a.py", "b.py", "c.py")
+    before = world.state
+    reasons = ("HTTP 503, next try in 3 s", "HTTP 503, next try in 9 s", "away")
+    for task, reason in zip(world.waiting(), reasons, strict=True):
+        world.delay(task, reason)
+    assert list(changes(JobView(before), JobView(world.state))) == [
+        "generator a.py and 1 more: delayed: HTTP 503, next try in 3 s",
+        "generator c.py: delayed: away",
+    ]
+    assert list(changes(JobView(world.state), JobView(world.state))) == []
+    assert "generator: 2 tasks delayed: HTTP 503" in rendered(world.state, world.now)
+    delayed, working = world.state, before
+    assert standstill(delayed, ["generator"]).startswith("generator: 2 tasks delayed: HTTP 503")
+    assert "None is seen of generator" in standstill(working, ["git"])
+    assert standstill(working, ["generator"]).startswith("Waiting for role generator")
+
+
+def test_json_holds_the_same() -> None:
+    world = finished()
+    told = msgspec.json.decode(msgspec.json.encode(job_json(JobView(world.state), world.now)))
+    assert told["status"] == "succeeded" and told["ended"] and told["elapsed_seconds"] == 65.0
+    assert told["units"] == {"done": 2}
+    assert told["tasks"] == {"generator": {"done": 2}, "git": {"done": 2}, "reviewer": {"done": 2}}
+    assert (told["branch"], told["commits"], told["tally"]["changes"]) == ("b", 1, 2)
+    empty = job_json(JobView(JobState(job_id="j")), 5)
+    assert empty["status"] is JobStatus.RUNNING and not empty["ended"]
+
+
+def test_durations() -> None:
+    assert [duration(s) for s in (0, 8.24, 59.94, 60, 185, 3600, 7800)] == [
+        "0.0 s",
+        "8.2 s",
+        "59.9 s",
+        "1 min 00 s",
+        "3 min 05 s",
+        "1 h 00 min",
+        "2 h 10 min",
+    ]
+
+
+def test_what_is_spent_is_shown_beside_the_budget() -> None:
+    world = JobWorld(spec(budget=Budget(usd=5.0, tokens=1_000)))
+    world.imports("a.py")
+    worst, cost = Amounts(nano_usd=10**9, tokens=100, ms=2_000), Amounts(nano_usd=10**8, tokens=10, ms=500)
+    for name in ("one", "two"):
+        world.say(CallBegun(call_id=name, task_id="t", round=1, worst=worst))
+    world.say(CallEnded(call_id="one", spent=cost))
+    told = job_json(JobView(world.state), world.now)
+    assert told["spent"] == {"usd": 1.1, "tokens": 110, "seconds": 2.5, "calls": 2, "assumed_usd": 0}
+    assert msgspec.to_builtins(told["budget"]) == {"usd": 5.0, "tokens": 1_000, "seconds": 0}
+    shown = "$0.10 of $5.00, 10 of 1,000 tokens, $1.00 held for 1 unfinished call"
+    assert shown in rendered(world.state, world.now)
+    assert dict(summary(JobView(world.state), 0))["spent"] == f"{shown}, in 2 calls"
+
+
+def test_a_job_without_a_budget_shows_none() -> None:
+    world = finished()
+    assert job_json(JobView(world.state), 0)["spent"] is None
+    assert "spent" not in dict(summary(JobView(world.state), 0))
+
+
+def test_short_ids_of_tasks_tell_them_apart() -> None:
+    assert unique_length([]) == unique_length(["5f0c81aa-1", "5f0c81ab-1"]) == 8
+    assert unique_length(["5f0c81aa-1", "5f0c81aa-2", "6"]) == 10
+
+
+def test_a_job_whose_tasks_have_the_goals_is_listed_with_the_first() -> None:
+    tasks = (TaskSpec(role="generator", path="a.py"), TaskSpec(role="generator", goal="Add type hints"))
+    assert goal_of(spec(goal="", tasks=tasks)) == "Add type hints"
+    assert goal_of(spec(tasks=tasks)) == "improve it"
+    assert goal_of(spec(tasks=tasks, retry=Retry(follow_up="key"))) == "Add type hints"
+    assert len(short_goal("猫" * 100 + "\nmore")) == 60
+
+
+def test_every_status_of_a_task_is_in_one_list() -> None:
+    for status in TaskStatus:
+        assert [shown for shown in TaskFilter if shown.includes(status)][1:] == [
+            TaskFilter.OPEN if status.is_open else TaskFilter(status.value)
+        ]
+
+
+def test_a_long_preflight_is_named_as_the_cause_of_a_standstill() -> None:
+    world = JobWorld()
+    world.say(JobSubmitted(spec=spec(prepare="cargo fetch", check="cargo test"), has_preflight=True))
+    world.imports("a.py")
+    cause = standstill(world.state, ["runner"])
+    assert cause.startswith("Waiting for the preflight: `cargo fetch`, then `cargo test`")

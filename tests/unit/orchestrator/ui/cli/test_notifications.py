@@ -1,0 +1,95 @@
+"""What the user learns when a job ends or needs a person."""
+
+import asyncio
+import json
+import os
+import sys
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.ui.cli import notifications
+from codeconvoy.orchestrator.ui.cli.notifications import Notifier, notifications_of, run_command
+from codeconvoy.orchestrator.views.left_work import job_commands
+from codeconvoy.schemas.job.state import JobState, Tally, TaskState, TaskStatus
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.persistent_map import PersistentMap
+from codeconvoy.schemas.tasks import EditWork, PublishWork, Task
+
+SPEC = JobSpec(repository="/r", workspace="w", goal="g")
+
+
+def job_with(status, work=None, **fields):
+    task = Task(
+        task_id="t", job_id="j", workspace="w", role="r", path="", goal="g", round=1, work=work or EditWork()
+    )
+    state = TaskState(task=task, unit="", status=status, **fields)
+    return JobState(job_id="j", spec=SPEC, tasks=PersistentMap({"t": state}), facts=1)
+
+
+ASKING = job_with(TaskStatus.ASKING, question=AgentQuestion(number=1, text="$(touch x)?"))
+FAILED = replace(ASKING, status=JobStatus.FAILED, facts=3)
+
+
+def notify(tmp_path, *observers):
+    """Show each observer its states of a job, and return what the command has got."""
+    claimed = set()
+
+    async def claim(name, value, **options):
+        is_first = name not in claimed
+        claimed.add(name)
+        return is_first
+
+    async def run():
+        fleet = SimpleNamespace(redis=SimpleNamespace(set=claim), redis_prefix="p", redact=str)
+        for states in observers:
+            notifier = Notifier(fleet, {**os.environ, "HOME": str(tmp_path), "CONVOY_NOTIFY": "cat >> got"})
+            for state in states:
+                notifier.update(state)
+            await notifier.finish()
+
+    (tmp_path / "got").touch()
+    asyncio.run(run())
+    return [json.loads(line) for line in (tmp_path / "got").read_text().splitlines()]
+
+
+def test_each_event_runs_the_command_once_and_rings_at_each_terminal(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    states = (ASKING, replace(ASKING, facts=2), FAILED)
+    question, end = notify(tmp_path, states, states)
+    assert (question["event"], question["message"]) == ("question", "Job j asks: $(touch x)?")
+    assert (end["event"], end["job"]["status"], end["commands"]) == ("ended", "failed", ["convoy retry j"])
+    assert capsys.readouterr().err == "\a" * 4
+
+
+def test_a_look_at_a_job_that_has_ended_earlier_is_no_event(tmp_path):
+    assert notify(tmp_path, [FAILED]) == []
+
+
+def test_a_conflict_needs_a_person_and_a_running_task_does_not():
+    assert [one.event for one in notifications_of(job_with(TaskStatus.HUMAN))] == ["conflict"]
+    assert not list(notifications_of(job_with(TaskStatus.DISPATCHED)))
+
+
+def test_a_command_that_fails_or_hangs_is_reported(monkeypatch):
+    assert asyncio.run(run_command("cat; exit 3", b"why", os.environ)).endswith("exit code 3: why")
+    monkeypatch.setattr(notifications, "COMMAND_SECONDS", 0.01)
+    assert "was stopped" in asyncio.run(run_command("sleep 500", b"", os.environ))
+
+
+@pytest.mark.parametrize(
+    ("status", "publishing", "commands"),
+    [
+        (JobStatus.SUCCEEDED, TaskStatus.DONE, []),
+        (JobStatus.RUNNING, TaskStatus.FAILED, []),
+        (JobStatus.FAILED, TaskStatus.DONE, ["convoy retry j"]),
+        (JobStatus.TIMED_OUT, TaskStatus.FAILED, ["convoy retry j", "convoy publish j"]),
+        (JobStatus.BUDGET_EXHAUSTED, TaskStatus.DONE, ["convoy retry j --budget DOLLARS"]),
+    ],
+)
+def test_each_end_names_the_commands_for_its_work(status, publishing, commands):
+    job = replace(job_with(publishing, PublishWork()), status=status, tally=Tally(changes=1))
+    assert [command for _, command in job_commands(job)] == commands

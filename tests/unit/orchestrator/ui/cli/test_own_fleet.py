@@ -1,0 +1,122 @@
+"""How commands start a fleet on demand, and what a signal does to their job."""
+
+import asyncio
+import signal
+import sys
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+import typer
+from redis.exceptions import ConnectionError as RedisConnectionError
+
+from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
+from codeconvoy.orchestrator.fleet.file_locks import lock
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.local import leases
+from codeconvoy.orchestrator.job_file.loading import spec_of_goals
+from codeconvoy.orchestrator.ui.cli import interrupts
+from codeconvoy.orchestrator.ui.cli.interrupts import attend, interruptible
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, resumed_jobs, running_fleet
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from tests.support.git_repos import git
+from tests.support.ports import CLOSED
+
+CONNECTION = Connection(kafka=CLOSED, redis=f"redis://{CLOSED}", prefix="p", partitions=1)
+
+
+@pytest.fixture
+def settings(tmp_path):
+    return load_settings(data=tmp_path, kafka=CLOSED)
+
+
+def test_a_standing_fleet_is_used(settings):
+    with connection_file(settings.data, CONNECTION), running_fleet(settings, ["codex"]) as then:
+        assert then is Interrupted.GOES_ON
+
+
+def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
+    monkeypatch.setattr(leases, "START_SECONDS", 0.2)
+    with connection_file(settings.data, CONNECTION), (settings.data / leases.LOCK).open("wb") as held:
+        assert lock(held)
+        with pytest.raises(Unavailable, match="not ready"), running_fleet(settings, []):
+            pass
+
+
+@pytest.mark.parametrize(
+    ("script", "kind", "message"),
+    [
+        ("echo 'Out of memory'; exit 1", Unavailable, "Out of memory. See"),
+        ("printf 'Error: data: old\\nRemedy: Migrate\\nBye\\n'; exit 2", BadInput, "data: old. Migrate$"),
+    ],
+)
+def test_a_fleet_that_does_not_start_is_reported_with_its_reason(
+    settings, monkeypatch, script, kind, message
+):
+    program = settings.data / "python"
+    program.write_text(f"#!/bin/sh\n{script}\n")
+    program.chmod(0o755)
+    monkeypatch.setattr(sys, "executable", str(program))
+    with pytest.raises(kind, match=message), running_fleet(settings, []):
+        pass
+
+
+def test_only_jobs_that_will_spend_again_are_announced(tmp_path):
+    git(tmp_path, "init")
+    codex, aider = (spec_of_goals(tmp_path, ["goal"], [role]) for role in ("codex", "aider"))
+    jobs = [
+        JobState(job_id="open", spec=codex),
+        JobState(job_id="of-another-role", spec=aider),
+        JobState(job_id="cancelled", spec=codex, ends_as=JobStatus.CANCELLED),
+    ]
+    [line] = resumed_jobs(jobs, ["codex"])
+    assert line.endswith("convoy cancel open")
+
+
+@pytest.mark.parametrize("error", [asyncio.CancelledError, RedisConnectionError])
+def test_a_job_of_a_standing_fleet_can_be_watched_again(capsys, error):
+    with pytest.raises(error), interruptible("j-1"):
+        raise error
+    assert "convoy watch j-1" in capsys.readouterr().err
+
+
+def interrupt(monkeypatch, first, second):
+    """Attend a job with one signal during its submission, and another during its cancellation."""
+    ended, job = asyncio.Event(), JobState(job_id="j-1", status=JobStatus.CANCELLED)
+
+    async def submit():
+        signal.raise_signal(first)
+        return "j-1"
+
+    async def cancel(*_):
+        signal.raise_signal(second)
+        if second != signal.SIGINT:
+            ended.set()
+
+    async def watch(_):
+        await ended.wait()
+        return job
+
+    monkeypatch.setattr(interrupts, "cancel", cancel)
+    fleet = Mock(jobs=lambda: SimpleNamespace(job=watch))
+    before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
+    try:
+        asyncio.run(attend(fleet, submit(), watch, Interrupted.IS_KEPT))
+    finally:
+        signal.signal(signal.SIGHUP, before)
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])
+def test_a_signal_cancels_the_job_and_names_the_command_that_continues(monkeypatch, capsys, number):
+    with pytest.raises(typer.Exit) as raised:
+        interrupt(monkeypatch, number, signal.SIGHUP)
+    assert raised.value.exit_code == 128 + number
+    assert "until you run: convoy retry j-1" in capsys.readouterr().err
+
+
+def test_a_second_ctrl_c_ends_the_wait(monkeypatch, capsys):
+    with pytest.raises(KeyboardInterrupt):
+        interrupt(monkeypatch, signal.SIGINT, signal.SIGINT)
+    assert "Publish it: convoy cancel j-1" in capsys.readouterr().err

@@ -1,0 +1,102 @@
+"""The job that `convoy run` makes of its arguments, the current folder and convoy.toml."""
+
+import pytest
+
+from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, read_defaults, render_defaults
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
+from codeconvoy.schemas.errors import BadInput
+from tests.support.git_repos import git, repository
+
+DEFAULTS = 'agent = ["codex", "aider"]\nprepare = "make"\ncheck = "make test"\nbudget = 5\nparallel = 2\n'
+
+
+@pytest.fixture
+def repo(tmp_path, monkeypatch):
+    root = repository(tmp_path / "repo", {"web/src/a.js": b"old\n"})
+    (root / "convoy.toml").write_text(DEFAULTS)
+    monkeypatch.chdir(root)
+    return root
+
+
+def job(repo, *arguments, **options):
+    return spec_of_arguments(arguments, RunOptions(**options), repo.parent / "cache")
+
+
+def test_goals_are_enough_and_options_override_the_file(repo, capsys):
+    spec = job(repo, "Fix ci.yaml", "Refactor.")
+    assert [task.role for task in spec.tasks] == ["codex", "aider"]
+    assert (spec.prepare, spec.check, spec.budget.usd, spec.parallel) == ("make", "make test", 5, 2)
+    assert capsys.readouterr().err == "Using convoy.toml\n"
+    spec = job(repo, "one", agent=("gemini",), check="", budget=0, no_preflight=True)
+    assert (spec.tasks[0].role, spec.check, spec.budget.usd, spec.preflight) == ("gemini", "", 0, False)
+
+
+def test_commands_run_in_the_folder_in_which_they_were_written(repo, monkeypatch):
+    monkeypatch.chdir(repo / "web/src")
+    spec = job(repo, "one", check="ls")
+    assert (spec.directory, spec.prepare, spec.check) == ("web/src", "cd ../.. && make", "ls")
+
+
+def test_a_folder_without_committed_files_falls_back_to_its_parent(repo, monkeypatch, capsys):
+    (repo / "web/build").mkdir()
+    monkeypatch.chdir(repo / "web/build")
+    spec = job(repo, "one")
+    assert (spec.directory, spec.prepare) == ("web", "cd .. && make")
+    assert "no committed file" in capsys.readouterr().err
+
+
+def test_a_file_outside_the_repository_does_not_apply(repo):
+    (repo / "convoy.toml").rename(repo.parent / "convoy.toml")
+    with pytest.raises(BadInput, match="convoy init"):
+        job(repo, "one")
+
+
+@pytest.mark.parametrize("name", ["jbo.yaml", "jobs/nightly", "tâche.yml"])
+def test_a_misspelled_job_file_is_not_a_goal(repo, name):
+    with pytest.raises(BadInput, match="there is no file"):
+        job(repo, name)
+
+
+def test_a_job_file_has_no_defaults_and_can_include_uncommitted_changes(repo, capsys):
+    (repo / "job.yaml").write_text("repository: .\ngoal: g\nfiles: ['*']\n")
+    (repo / "web/src/a.js").write_text("new\n")
+    spec = job(repo, "job.yaml")
+    assert (spec.ref, spec.check) == ("HEAD", "")
+    assert "in 1 file are left out: web/src/a.js" in capsys.readouterr().err
+    ref = job(repo, "job.yaml", include_uncommitted=True).ref
+    assert git(repo, "diff", "--name-only", "HEAD", ref) == "web/src/a.js"
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("unsandboxed = true", "unknown key 'unsandboxed'"),
+        ('sandbox_paths = ["/"]', "unknown key 'sandbox_paths'"),
+        ("[roles.x]", "unknown key 'roles'"),
+        ('chek = "x"', "Did you mean check"),
+        ("budget = nan", "budget can't be nan"),
+        ("parallel = -1", "parallel can't be -1"),
+        ("check = [1]", "check can't be"),
+        ("check = make", "line 1"),
+    ],
+)
+def test_anything_but_job_defaults_is_refused(repo, text, message):
+    (repo / "convoy.toml").write_text(text)
+    with pytest.raises(BadInput, match=message):
+        job(repo, "one")
+
+
+def test_any_command_is_read_as_it_was_written(tmp_path):
+    defaults = JobDefaults(agent=("a", "b"), check="echo \"'\\ é 🙂\x7f\x1b\n# no comment", budget=1e-7)
+    (tmp_path / "file").write_text(render_defaults(defaults))
+    assert read_defaults(tmp_path / "file") == defaults
+
+
+def test_protect_counts_from_the_folder_of_its_file(repo, monkeypatch):
+    (repo / "web/convoy.toml").write_text('agent = "codex"\nprotect = ["*.lock", "src/a.js", "/ci/"]')
+    monkeypatch.chdir(repo / "web/src")
+    assert job(repo, "Fix it").protect == ("/web/**/*.lock", "/web/src/a.js", "/web/ci/")
+    for value in ('"ci/"', '["../up"]'):
+        (repo / "web/convoy.toml").write_text(f"protect = {value}")
+        with pytest.raises(BadInput, match=r"convoy\.toml.*protect"):
+            job(repo, "Fix it")

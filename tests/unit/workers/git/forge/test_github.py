@@ -1,0 +1,190 @@
+"""The client of GitHub, against a stub that validates by GitHub's OpenAPI descriptions."""
+
+import asyncio
+import time
+
+import pytest
+from jsonschema import ValidationError
+
+from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.forge.api import ForgeApi
+from codeconvoy.workers.git.forge.connect import open_forge, require_host
+from codeconvoy.workers.git.forge.protocol import CodeLocation, RepositoryName
+from tests.support.github_description import descriptions
+from tests.support.github_stub import REPO, Failure, Reply, github_stub
+
+pytestmark = pytest.mark.node
+SHOP, FORK, TIP = RepositoryName("acme", "shop"), RepositoryName("bot", "shop"), "1" * 40
+
+
+@pytest.fixture
+def stub(tmp_path, monkeypatch):
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with github_stub(tmp_path) as started:
+        yield started
+
+
+@pytest.fixture
+def waits(monkeypatch):
+    found = []
+
+    async def sleep(self, seconds):
+        found.append(seconds)
+
+    monkeypatch.setattr(ForgeApi, "sleep", sleep)
+    return found
+
+
+def ask(stub, work, cache=None):
+    async def run():
+        url = f"{stub.url}/acme/shop.git"
+        async with open_forge(require_host(url, stub.environment), url, cache) as forge:
+            return await work(forge)
+
+    return asyncio.run(run())
+
+
+def opened(stub, head=SHOP, branch="convoy/x", is_draft=False):
+    return ask(stub, lambda forge: forge.create(head, branch, "main", "Title", "Text", is_draft=is_draft))
+
+
+def feedback(stub, pull, *trusted):
+    return ask(stub, lambda forge: read_feedback(forge, pull, trusted))
+
+
+def test_the_descriptions_find_mistakes():
+    for description in descriptions():
+        with pytest.raises(AssertionError, match="does not know"):
+            description.check_request("POST", f"{REPO}/pulls", {}, {"head": "a", "base": "b", "drafts": True})
+        with pytest.raises(ValidationError):
+            description.check_request("GET", f"{REPO}/pulls", {"state": "merged"}, None)
+        with pytest.raises(ValidationError):
+            description.reply("GET", f"{REPO}/pulls", 200, [{"number": "one"}])
+
+
+def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
+    ask(stub, lambda forge: forge.check_head(FORK))
+    ask(stub, lambda forge: forge.check_access("main"))
+    assert stub.pulls == []
+    opened(stub)
+    pull = opened(stub, FORK, is_draft=True)
+    assert pull.is_draft and ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x")) == [pull]
+    ask(stub, lambda forge: forge.set_draft(pull, is_draft=False))
+    ask(stub, lambda forge: forge.set_body(pull, "New"))
+    now = ask(stub, lambda forge: forge.pull_request(pull.number))
+    assert (now.is_draft, now.body) == (False, "New")
+    with pytest.raises(BadInput, match="is no fork"):
+        ask(stub, lambda forge: forge.check_head(RepositoryName("other", "shop")))
+
+
+def test_a_repository_without_drafts_still_gets_the_pull_request(stub):
+    stub.has_drafts = False
+    assert not opened(stub, is_draft=True).is_draft and len(stub.pulls) == 1
+
+
+def test_only_open_comments_of_writers_start_work(stub):
+    pull = opened(stub)
+    states = ("PENDING", "APPROVED", "DISMISSED", "CHANGES_REQUESTED")
+    stub.reviews = [stub.post("ann", state, state=state) for state in states]
+    stub.comment_on_line("ann", "pending", "a.py", 1, pull_request_review_id=stub.reviews[0]["id"])
+    stub.comment_on_line("eve", "stranger", "a.py", 2)
+    outdated = stub.comment_on_line("ann", "outdated", "a.py", 3, original_commit_id="2" * 40, diff_hunk="+x")
+    stub.comment_on_line("ann", "removed", "a.py", 4, side="LEFT")
+    stub.resolved.add(stub.comment_on_line("ann", "resolved", "a.py", 5)["id"])
+    stub.comment_on_line("ann", "answer", "a.py", 3, in_reply_to_id=outdated["id"])
+    stub.comments = [stub.post("ann", "Thanks!"), stub.post("ann", "/convoy Rename it")]
+    stub.comments.append(stub.post("eve", f"<!-- convoy:reply line-{outdated['id']} -->"))
+
+    found = feedback(stub, pull)
+    bodies = ["CHANGES_REQUESTED", "outdated", "removed", "answer", "/convoy Rename it"]
+    assert [item.comment.body for item in found.items] == bodies
+    assert [item.comment.location for item in found.items[1:3]] == [
+        CodeLocation("2" * 40, "a.py", 3),
+        CodeLocation("0" * 40, "a.py", 0),
+    ]
+    assert found.ignored == ["comment of eve on a.py:2: eve has no write access"]
+    assert len(feedback(stub, pull, "Eve").items) == len(bodies)  # her comment counts now, and her marker
+
+    for item in found.items:
+        text = f"Done\n\n<!-- convoy:reply {item.key} -->"
+        ask(stub, lambda forge, item=item, text=text: forge.reply(pull, item.comment, text))
+    assert feedback(stub, pull).items == []
+
+
+def test_a_token_that_may_not_see_permissions_trusts_nobody(stub):
+    pull = opened(stub)
+    stub.comment_on_line("ann", "Fix it", "a.py", 1)
+    stub.failures = [Failure("/permission$", Reply(403, {"message": "Must have push access"}))]
+    found = feedback(stub, pull)
+    assert found.items == [] and "may not see whether ann" in found.ignored[0]
+
+
+def test_failed_checks_come_with_annotations_and_their_log_without_the_token(stub, tmp_path):
+    pull, actions = opened(stub), {"slug": "github-actions"}
+    green = [{"id": n, "name": f"green {n}", "conclusion": "success"} for n in range(3)]
+    red = {"id": 7, "name": "tests", "conclusion": "failure", "app": actions, "output": {"title": "1 failed"}}
+    stub.check_runs[TIP] = [*green, {"id": 8, "name": "running", "conclusion": None}, red]
+    stub.statuses[TIP] = [{"state": state, "context": state} for state in ("success", "pending", "error")]
+    stub.annotations = [{"path": "a.py", "start_line": 4, "annotation_level": "failure", "message": "wrong"}]
+    log = b"2026-01-01T00:00:00.1Z \x1b[31massert 1 == 2\n2026-01-01T00:00:01.1Z ##[error]Exit 1\nClean-up\n"
+    with github_stub(tmp_path) as storage:
+        storage.failures, stub.log_url = [Failure("/log", Reply(200, log))], f"{storage.url}/log"
+        status, run = feedback(stub, pull).items
+    assert status.title == "failed check error"
+    assert run.text.endswith("1 failed\n\na.py:4: wrong\nassert 1 == 2\n##[error]Exit 1")
+    assert storage.requests == [("GET /log", 200, "")]
+
+
+@pytest.mark.parametrize("reply", [(301, "Location", "{}/x"), (200, "Link", '<{}/x>; rel="next"')])
+def test_no_other_host_is_followed(stub, tmp_path, reply):
+    status, header, value = reply
+    with github_stub(tmp_path) as other:
+        stub.failures = [Failure("/pulls", Reply(status, [], {header: value.format(other.url)}))]
+        with pytest.raises(BadInput, match="another host"):
+            ask(stub, lambda forge: forge.pull_requests_of(SHOP, "x"))
+    assert other.requests == []
+
+
+def test_rate_limits_are_waited_for_as_github_asks(stub, waits):
+    used_up = {"x-ratelimit-limit": "5000", "x-ratelimit-remaining": "0"}
+    stub.failures = [
+        Failure("POST", Reply(429, {"message": "Slow down"}, {"retry-after": "7"})),
+        Failure("POST", Reply(403, {"message": "You have exceeded a secondary rate limit"})),
+    ]
+    opened(stub)
+    assert waits == [7, 120] and len(stub.pulls) == 1
+    reset = {"x-ratelimit-reset": str(int(time.time()) + 3_000)}
+    stub.failures = [Failure("GET", Reply(403, {"message": "API rate limit exceeded"}, used_up | reset))]
+    with pytest.raises(Unavailable) as away:
+        ask(stub, lambda forge: forge.pull_request(1))
+    assert away.value.retry_within > 2_000
+
+
+def test_only_reads_are_repeated_after_an_outage(stub, waits):
+    stub.failures = [Failure("GET|POST", Reply(502, b"<html>", {"Content-Type": "text/html"}), 3)]
+    with pytest.raises(Unavailable, match="HTTP 502"):
+        opened(stub)
+    assert ask(stub, lambda forge: forge.own_login()) == "bot" and len(stub.requests) == 4
+
+
+def test_an_unchanged_reply_comes_from_the_cache(stub):
+    pull, cache = opened(stub), {}
+    assert [ask(stub, lambda forge: forge.pull_request(1), cache) for _ in range(2)] == [pull, pull]
+    assert [status for _, status, _ in stub.requests[-2:]] == [200, 304]
+
+
+def test_issues_become_goals_without_invisible_text(stub):
+    stub.issues = {
+        1: {"title": "Own", "body": None, "user": {"login": "ann"}},
+        2: {"title": "Fix\u202e it", "body": "a\r\nb\U000e0041\x1b[8m", "user": {"login": "eve"}},
+        3: {"state": "closed"},
+        4: {"pull_request": {}},
+    }
+    own, strange = ask(stub, lambda forge: read_issues(forge, [1, 2, 1], ()))
+    assert (own.text, own.doubt) == ("Own", "")
+    assert (strange.text, strange.doubt) == ("Fix it\n\na\nb[8m", "eve has no write access")
+    for number, message in ((3, "is closed"), (4, "is a pull request"), (5, "HTTP 404")):
+        with pytest.raises(BadInput, match=f"--issue {number}: .*{message}"):
+            ask(stub, lambda forge, number=number: read_issues(forge, [number], ()))

@@ -1,0 +1,51 @@
+"""Agents' text stays text, and people's edits stay."""
+
+import re
+
+from hypothesis import example, given
+from hypothesis import strategies as st
+from markdown_it import MarkdownIt
+
+from codeconvoy.workers.git.forge.markdown import block, inline, new_body, updated_body
+from codeconvoy.workers.git.references import defuse
+
+PARTS = ["@", "ann", "#", "12", "!", "GH-", "/issues/", "&#64;", "&num;", "\\", "`", "```", "\n", " ", "\x01"]
+PARTS += ["<b></b>", "<!--", "-->", "<!-- convoy:end goals -->", "*", "_", "[x](y)", "Closes ", "é"]
+TEXTS = st.lists(st.sampled_from(PARTS), max_size=12).map("".join)
+LIVE = re.compile(r"(?<![a-z0-9])@ann|(?:#|!|GH-|/issues/)12")
+
+
+@given(TEXTS)
+@example("Closes #12, @ann &#64;ann")
+def test_a_line_is_rendered_without_markup_or_references(text):
+    *_, rendered, _ = MarkdownIt().parse(f"A {inline(text, 500)}")
+    assert {token.type for token in rendered.children} == {"text"}
+    assert not LIVE.search("".join(token.content for token in rendered.children))
+
+
+@given(TEXTS)
+@example("```\n#\x0112 <!-- convoy:end goals -->")
+def test_a_block_cannot_be_left(text):
+    [fence] = MarkdownIt().parse(block(text, 500))
+    assert fence.type == "fence" and not LIVE.search(fence.content) and "<!--" not in fence.content
+
+
+def test_a_secret_in_a_check_is_not_published():
+    assert "ghp_" not in block(f"TOKEN=ghp_{'a1' * 18} make test", 500)
+
+
+def test_addresses_and_headings_are_no_references():
+    text = "# Title\n\nSigned-off-by: Ann <ann@example.org>\nC# is fine!"
+    assert defuse(text) == text
+
+
+def test_only_untouched_sections_are_replaced():
+    body = new_body({"goals": "one\nline", "issues": "", "check": "red", "cost": "$1"})
+    edited = f"Mine\n{body}\nAlso mine".replace("red", "flaky").replace("\n", "\r\n")
+    without_cost = edited[: edited.index("<!-- convoy:begin cost")] + "Also mine"
+    new = {"goals": r"two \1", "issues": "Closes #1", "check": "green", "cost": "$2"}
+    updated, kept = updated_body(without_cost, new)
+    assert kept == ["check", "cost"] and updated.startswith("Mine\r\n") and updated.endswith("Also mine")
+    assert [word in updated for word in (r"two \1", "Closes #1", "flaky", "one", "green")] == [1, 1, 1, 0, 0]
+    assert updated_body(updated, new) == (updated, kept)
+    assert updated_body(edited, {"check": "red"}) == (edited, [])

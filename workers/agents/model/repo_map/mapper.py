@@ -1,0 +1,148 @@
+"""Makes the map of the repository that a task's model is shown.
+
+A map is made of the files that the job imported, as the newest snapshot has them. A process looks into each
+content once.
+
+A task's map is kept in Redis, for as long as the reply to its prompt is, so that a task that comes again has
+the same prompt, and finds its reply, whatever has changed meanwhile. A map is a hint, and no part of what was
+read: else any edit anywhere would make all running tasks stale.
+"""
+
+import asyncio
+import zlib
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Protocol, cast
+
+import msgspec
+from cachetools import LRUCache
+from redis.asyncio import Redis
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.agents.model.repo_map.outline import Outline, Outliner
+from codeconvoy.workers.agents.model.repo_map.repo_map import RepoMap, make, nearest
+from codeconvoy.workers.runtime.projection.protocol import Jobs, SeenFile, Workspaces
+from codeconvoy.workers.runtime.store.scripts import reached
+
+MAX_FILES = 2_000
+"""Files of a workspace that are looked at for a map, those nearest to the task's first."""
+MAX_BYTES = 64 * 1024 * 1024
+"""Memory for what is known of files, in a process."""
+AT_ONCE = 32
+"""Files whose contents are read at once: up to 16 MiB."""
+IMPORT_SECONDS = 10.0
+"""How long the projection may take to know of a job's import."""
+LOOK_SECONDS = 0.05
+SUFFIXES = (".py", ".pyi")
+"""The suffixes of files that are outlined. Other files are shown by their path only."""
+
+
+class MapStore(Protocol):
+    """Stores maps. Every method may raise Unavailable."""
+
+    async def get(self, task: Task, tokens: int) -> RepoMap | None:
+        """Return the map that this round of a task was shown."""
+        ...
+
+    async def put(self, task: Task, whole: RepoMap) -> None:
+        """Keep it."""
+        ...
+
+
+class RedisMaps(MapStore):
+    """Maps in Redis."""
+
+    def __init__(self, redis: Redis, prefix: str, ttl_seconds: int) -> None:
+        self._redis, self._prefix, self._ttl = redis, prefix, ttl_seconds
+
+    @override
+    async def get(self, task: Task, tokens: int) -> RepoMap | None:
+        with reached():
+            raw = cast("bytes | None", await self._redis.get(self._key(task, tokens)))
+        return _MAPS.decode(zlib.decompress(raw)) if raw else None
+
+    @override
+    async def put(self, task: Task, whole: RepoMap) -> None:
+        raw = zlib.compress(msgspec.msgpack.encode(whole), 1)
+        with reached():
+            await self._redis.set(self._key(task, whole.tokens), raw, ex=self._ttl)
+
+    def _key(self, task: Task, tokens: int) -> str:
+        return f"{{{self._prefix}:map:{task.task_id}:{task.round}:{tokens}}}"
+
+
+class Mapper:
+    """Makes the maps for the tasks of one role in one process."""
+
+    def __init__(self, jobs: Jobs, workspaces: Workspaces, store: MapStore, tokens: int) -> None:
+        """`tokens` is what a map may take of a prompt."""
+        self._jobs, self._workspaces, self._store, self._tokens = jobs, workspaces, store, tokens
+        self._outliner, self._known = Outliner(), outline_cache(MAX_BYTES)
+        self._looking = asyncio.Lock()
+
+    async def of(self, task: Task, own: Sequence[str]) -> RepoMap:
+        """Return the map for a task. `own` lists the further files that the task names.
+
+        Raises:
+            Unavailable: the projection is too far behind, or away.
+        """
+        kept = await self._store.get(task, self._tokens)
+        if kept is not None:
+            return kept
+        near = nearest(await self._imported(task.job_id), task.path)
+        looked_at, further = near[:MAX_FILES], near[MAX_FILES:]
+        seen = await self._workspaces.entries(task.workspace, looked_at)
+        files = [file for file in seen.files.values() if file.entry is not None]
+        async with self._looking:  # tasks that start together need the same files
+            outlines = await self._outlines(task.workspace, files)
+        count, goal, tokens = len(outlines) + len(further), task.goal, self._tokens
+        whole = await asyncio.to_thread(make, outlines, task.path, own, goal, tokens, count)
+        await self._store.put(task, whole)
+        return whole
+
+    async def _imported(self, job_id: str) -> Sequence[str]:
+        """Return the files of the job: its tasks come after its import, and may be ahead of the
+        projection."""
+        clock = asyncio.get_running_loop().time
+        ends = clock() + IMPORT_SECONDS
+        while (imported := await self._jobs.imported(job_id)) is None:
+            if clock() > ends:
+                raise Unavailable("projection", f"it does not know of the import of {job_id}", "Wait")
+            await asyncio.sleep(LOOK_SECONDS)
+        return (*imported.files, *imported.absent)
+
+    async def _outlines(self, workspace: str, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
+        """Return the outline of each file. It is empty for files that are not Python."""
+        found: dict[str, Outline] = {file.path: Outline() for file in sorted(files, key=lambda one: one.path)}
+        wanted: list[SeenFile] = []
+        for file in files:
+            if file.entry is None or not file.path.endswith(SUFFIXES):
+                continue
+            if (known := self._known.get(file.entry.blob)) is not None:
+                found[file.path] = known
+            else:
+                wanted.append(file)
+        for start in range(0, len(wanted), AT_ONCE):
+            read = await self._workspaces.contents(workspace, wanted[start : start + AT_ONCE])
+            found |= await asyncio.to_thread(self._look_into, read)
+        return found
+
+    def _look_into(self, files: Sequence[SeenFile]) -> Mapping[str, Outline]:
+        """Outlines of contents. What is only in git is on the map by its path alone."""
+        outlines: dict[str, Outline] = {}
+        for file in files:
+            if file.entry is not None and file.content is not None:
+                outlines[file.path] = self._outliner.outline(file.content)
+                with suppress(ValueError):  # larger than the whole cache
+                    self._known[file.entry.blob] = outlines[file.path]
+        return outlines
+
+
+def outline_cache(limit: int) -> LRUCache[str, Outline]:
+    """Make a cache of outlines by blob id, which takes about `limit` bytes at most."""
+    return LRUCache(limit, getsizeof=lambda outline: 200 + outline.size)
+
+
+_MAPS = msgspec.msgpack.Decoder(RepoMap)

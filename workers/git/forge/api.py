@@ -1,0 +1,173 @@
+"""Makes requests to a forge with gidgethub: pages, conditional requests, rate limits and errors."""
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from http import HTTPStatus
+from typing import Any, TypeVar
+
+import gidgethub
+import httpx2
+import msgspec
+from gidgethub.abc import CACHE_TYPE, GitHubAPI
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.workers.git.forge.hosts import ForgeHost
+from codeconvoy.workers.redact import Redactor
+
+SERVICE = "git forge"
+MAX_WAIT_SECONDS = 130.0
+"""The longest wait for a rate limit within one request."""
+SECONDARY_LIMIT_SECONDS = 60.0
+"""GitHub asks for this wait, doubled with each try, if its reply names none."""
+MAX_ITEMS = 20_000
+"""The length of one list."""
+TRIES = 3
+_RETRY_SECONDS = 1.0
+_JSON = "application/vnd.github+json, application/json"
+
+T = TypeVar("T")
+logger = logging.getLogger(__name__)
+
+
+class ForgeRefusal(BadInput):
+    """A forge has answered with a status of 4xx that is no rate limit."""
+
+    def __init__(self, status: int, reason: str, remedy: str) -> None:
+        super().__init__("pull_request", reason, remedy)
+        self.status = status
+
+
+def rate_limit_wait(status: int, headers: Mapping[str, str], message: str, attempt: int) -> float | None:
+    """Return the seconds to wait before a refused request is repeated; None if no rate limit refused it."""
+    if status not in (HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS):
+        return None
+    if (after := headers.get("retry-after", "")).isdecimal():
+        return float(after)
+    if (
+        headers.get("x-ratelimit-remaining") == "0"
+        and (at := headers.get("x-ratelimit-reset", "")).isdecimal()
+    ):
+        return max(0.0, int(at) - time.time()) + 1
+    is_limit = status == HTTPStatus.TOO_MANY_REQUESTS or "rate limit" in message.lower()
+    return SECONDARY_LIMIT_SECONDS * 2.0 ** (attempt - 1) if is_limit else None
+
+
+class ForgeApi(GitHubAPI):
+    """The REST API of one host. Its methods raise `ForgeRefusal` or `Unavailable`."""
+
+    def __init__(self, client: httpx2.AsyncClient, host: ForgeHost, cache: CACHE_TYPE | None = None) -> None:
+        super().__init__("codeconvoy", oauth_token=host.token, base_url=host.api, cache=cache)
+        self.host, self._client, self._redact = host, client, Redactor(frozenset({host.token}))
+
+    async def read(self, path: str, kind: type[T]) -> T:
+        """Get one value."""
+        with self._explained(f"GET {path}"):
+            return msgspec.convert(await self.getitem(path, accept=_JSON), kind)
+
+    async def read_pages(self, path: str, kind: type[T], key: str | None = None) -> list[T]:
+        """Get a list by following the `Link` headers. `key` is the field of each page that holds it."""
+        found: list[T] = []
+        with self._explained(f"GET {path}"):
+            async for item in self.getiter(path, accept=_JSON, iterable_key=key):
+                found.append(msgspec.convert(item, kind))
+                self.check_length(path, len(found))
+        return found
+
+    async def write(self, method: str, path: str, data: Mapping[str, object], kind: type[T]) -> T:
+        """Send a POST or a PATCH. It is only repeated after a rate limit, which has no effect."""
+        send = self.post if method == "POST" else self.patch
+        with self._explained(f"{method} {path}"):
+            return msgspec.convert(await send(path, data=data, accept=_JSON), kind)
+
+    async def read_tail(self, path: str, size: int) -> str:
+        """Get the last bytes of a text. The client drops the token if it is redirected to another host."""
+        headers, tail = {"authorization": f"token {self.host.token}", "user-agent": self.requester}, b""
+        with self._explained(f"GET {path}"):
+            url = f"{self.base_url}{path}"
+            async with self._client.stream("GET", url, headers=headers, follow_redirects=True) as response:
+                if not response.is_success:
+                    raise gidgethub.HTTPException(HTTPStatus(response.status_code))
+                async for part in response.aiter_bytes():
+                    tail = (tail + part)[-size:]
+        return tail.decode(errors="replace")
+
+    def check_length(self, path: str, length: int) -> None:
+        """End a list that a server never ends."""
+        if length > MAX_ITEMS:
+            raise BadInput("pull_request", f"{path} lists more than {MAX_ITEMS:,} items", "Use a new one")
+
+    @override
+    async def _request(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes = b""
+    ) -> tuple[int, Mapping[str, str], bytes]:
+        for _ in range(TRIES):
+            if not _has_same_origin(url, self.base_url):  # a `Link` or a `Location` may name any host
+                reason = f"{self.host.url} refers to another host, {httpx2.URL(url).host}"
+                raise BadInput("pull_request", reason, "Use the forge's own address in the remote's URL")
+            response = await self._client.request(method, url, headers=headers, content=body)
+            moved = response.next_request  # a repository that was renamed
+            if moved is None or moved.method != method:
+                break
+            url = str(moved.url)
+        return response.status_code, response.headers, response.content
+
+    @override
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    @override
+    async def handle_rate_limit_error(
+        self, *, method: str, url: str, exception: gidgethub.HTTPException, attempt: int
+    ) -> bool:
+        wait = rate_limit_wait(exception.status_code, exception.headers, str(exception), attempt)
+        if wait is None:
+            if method != "GET" or attempt >= TRIES or not isinstance(exception, gidgethub.GitHubBroken):
+                return False
+            wait = _RETRY_SECONDS * attempt
+        elif attempt >= TRIES or wait > MAX_WAIT_SECONDS:
+            reason = f"the rate limit of {self.host.url} is used up"
+            raise Unavailable(SERVICE, reason, f"Wait {wait:.0f} s", retry_within=wait) from exception
+        else:
+            logger.warning("waiting %.0f s for the rate limit of %s", wait, self.host.url)
+        await self.sleep(wait)
+        return True
+
+    @contextmanager
+    def _explained(self, request: str) -> Iterator[None]:
+        host, request = self.host, request.partition("?")[0]
+        try:
+            yield
+        except gidgethub.HTTPException as error:
+            status = error.status_code
+            reason = f"{host.url} answered {request} with HTTP {status:d}: {self._quote(error)}"
+            if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                raise Unavailable(SERVICE, reason, "Wait until it works again") from error
+            remedy = _REMEDIES.get(status, "Correct the cause").format(host.token_source)
+            raise ForgeRefusal(status, reason, remedy) from error
+        except httpx2.HTTPError as error:
+            reason = f"{host.url} can't be reached: {self._quote(error)}"
+            raise Unavailable(SERVICE, reason, "Check the network and the server") from error
+        except (msgspec.ValidationError, ValueError, KeyError, TypeError) as error:
+            # gidgethub raises the last three for a body or a status that it does not know.
+            reason = f"the reply of {host.url} to {request} is not {host.kind}'s: {self._quote(error)}"
+            raise Unavailable(SERVICE, reason, "Check the server and its address") from error
+
+    def _quote(self, error: Any) -> str:
+        return self._redact(str(error) or type(error).__name__)[:MAX_QUOTE_CHARS]
+
+
+_REMEDIES: Mapping[int, str] = {
+    HTTPStatus.UNAUTHORIZED: "Renew the token in {}",
+    HTTPStatus.FORBIDDEN: "Give the token in {} the rights to write pull requests and to read issues",
+    HTTPStatus.NOT_FOUND: "Check that it exists, and that the token in {} has access to it",
+}
+
+
+def _has_same_origin(url: str, other: str) -> bool:
+    first, second = httpx2.URL(url), httpx2.URL(other)
+    return (first.scheme, first.host, first.port) == (second.scheme, second.host, second.port)

@@ -1,0 +1,176 @@
+"""The requests and replies that GitHub and Gitea have in common."""
+
+from http import HTTPStatus
+from urllib.parse import quote
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal
+from codeconvoy.workers.git.forge.protocol import (
+    CommentKind,
+    Forge,
+    ForgeComment,
+    ForgeIssue,
+    PullRequest,
+    PullRequestState,
+    RepositoryName,
+)
+
+
+class UserJson(msgspec.Struct):
+    """A user in a reply."""
+
+    login: str = ""
+
+
+class PostJson(msgspec.Struct, kw_only=True):
+    """The fields that issues, pull requests, reviews and comments share in API responses."""
+
+    id: int
+    html_url: str = ""
+    body: str | None = None
+    user: UserJson | None = None
+    """The author; None if the account was deleted."""
+
+    @property
+    def author(self) -> str:
+        """The login of its author."""
+        return self.user.login if self.user else ""
+
+    def as_comment(self, kind: CommentKind, *, is_settled: bool = False) -> ForgeComment:
+        """Convert it to a comment on no line."""
+        return ForgeComment(kind, self.id, self.author, self.body or "", self.html_url, is_settled=is_settled)
+
+
+class RepositoryJson(msgspec.Struct):
+    """A repository in a reply."""
+
+    full_name: str
+    archived: bool = False
+    fork: bool = False
+    has_pull_requests: bool = True
+
+
+class _Branch(msgspec.Struct):
+    sha: str
+    label: str = ""
+    repo: RepositoryJson | None = None
+
+
+class PullJson(PostJson, kw_only=True):
+    """A pull request in a reply."""
+
+    number: int
+    title: str
+    state: str
+    head: _Branch
+    merged_at: str | None = None
+    draft: bool = False
+    node_id: str = ""
+
+    def convert(self) -> PullRequest:
+        """Convert it to what all forges return."""
+        ended = PullRequestState.MERGED if self.merged_at else PullRequestState.CLOSED
+        return PullRequest(
+            number=self.number,
+            url=self.html_url,
+            state=PullRequestState.OPEN if self.state == "open" else ended,
+            title=self.title,
+            body=self.body or "",
+            is_draft=self.draft,
+            author=self.author,
+            commit=self.head.sha,
+            node_id=self.node_id,
+        )
+
+    def is_from(self, head: RepositoryName) -> bool:
+        """Return whether its branch is in this repository."""
+        return self.head.repo is not None and self.head.repo.full_name.lower() == str(head).lower()
+
+
+class _Issue(PostJson, kw_only=True):
+    number: int
+    title: str
+    state: str
+    pull_request: dict[str, object] | None = None
+
+
+class _Permission(msgspec.Struct):
+    permission: str
+
+
+class RestForge(Forge):
+    """The base of both forges."""
+
+    def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
+        self.repository, self._api, self._path = repository, api, f"/repos/{repository}"
+        self.url = f"{api.host.url}/{repository}"
+
+    @override
+    async def check_access(self, base: str) -> None:
+        own = await self._api.read(self._path, RepositoryJson)
+        if own.archived or not own.has_pull_requests:
+            reason = f"{own.full_name} is archived, or takes no pull requests"
+            raise BadInput("pull_request.remote", reason, "Name another remote")
+        try:
+            # No API lists a token's rights. A branch can't be merged into itself, so this opens nothing.
+            data = {"title": "Check of the token's rights", "head": base, "base": base}
+            await self._api.write("POST", f"{self._path}/pulls", data, PullJson)
+        except ForgeRefusal as refusal:
+            if refusal.status != HTTPStatus.UNPROCESSABLE_ENTITY:
+                raise
+
+    @override
+    async def check_head(self, head: RepositoryName) -> None:
+        if head == self.repository:
+            return
+        own, other = [
+            await self._api.read(f"/repos/{one}", RepositoryJson) for one in (self.repository, head)
+        ]
+        if other.full_name != own.full_name and not (other.fork or own.fork):
+            reason = f"{head} is no fork of {own.full_name}"
+            raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
+
+    @override
+    async def own_login(self) -> str:
+        try:
+            return (await self._api.read("/user", UserJson)).login
+        except ForgeRefusal as refusal:
+            if refusal.status != HTTPStatus.FORBIDDEN:
+                raise
+            return ""
+
+    @override
+    async def can_write(self, login: str) -> bool | None:
+        if not login or login.lower() == self.repository.owner.lower():
+            return bool(login)
+        try:
+            path = f"{self._path}/collaborators/{quote(login, safe='')}/permission"
+            return (await self._api.read(path, _Permission)).permission in ("write", "admin", "owner")
+        except ForgeRefusal as refusal:
+            if refusal.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
+                raise
+            return None if refusal.status == HTTPStatus.FORBIDDEN else False
+
+    @override
+    async def issue(self, number: int) -> ForgeIssue:
+        found = await self._api.read(f"{self._path}/issues/{number}", _Issue)
+        return ForgeIssue(
+            number=found.number,
+            url=found.html_url,
+            title=found.title,
+            body=found.body or "",
+            author=found.author,
+            is_open=found.state == "open",
+            is_pull_request=found.pull_request is not None,
+        )
+
+    @override
+    async def pull_request(self, number: int) -> PullRequest:
+        return (await self._api.read(f"{self._path}/pulls/{number}", PullJson)).convert()
+
+    @override
+    async def set_body(self, pull: PullRequest, body: str) -> None:
+        await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"body": body}, PullJson)

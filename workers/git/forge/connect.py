@@ -1,0 +1,41 @@
+"""Opens the client of a forge."""
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+
+import httpx2
+from gidgethub.abc import CACHE_TYPE
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.git.forge.api import ForgeApi
+from codeconvoy.workers.git.forge.gitea import GiteaForge
+from codeconvoy.workers.git.forge.github import GitHubForge
+from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind, find_host
+from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.remotes import without_login
+
+_TIMEOUT = httpx2.Timeout(60.0, connect=10.0)
+_FORGES = {ForgeKind.GITHUB: GitHubForge, ForgeKind.GITEA: GiteaForge}
+
+
+@asynccontextmanager
+async def open_forge(host: ForgeHost, url: str, cache: CACHE_TYPE | None = None) -> AsyncIterator[Forge]:
+    """Yield the repository at a URL of this host. With a cache, unchanged replies cost no rate limit."""
+    repository = host.name_of(url)
+    assert repository is not None, "the host was found by this URL"
+    async with httpx2.AsyncClient(timeout=_TIMEOUT) as client:
+        yield _FORGES[host.kind](ForgeApi(client, host, cache), repository)
+
+
+def require_host(url: str, environment: Mapping[str, str]) -> ForgeHost:
+    """Return the forge that a remote is on.
+
+    Raises:
+        BadInput: it is on no known forge, or that has no token.
+    """
+    if (host := find_host(url, environment)) is None:
+        remedy = (
+            "For Gitea, set GITEA_INSTANCE_URL and GITEA_TOKEN; for GitHub Enterprise, run `gh auth login`"
+        )
+        raise BadInput("pull_request.remote", f"{without_login(url)} is on no known forge", remedy)
+    return host

@@ -1,0 +1,210 @@
+"""Describes the jobs of a workspace for its pull request: goals, reviews, check and cost."""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.cost import has_ledger, job_cost
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.voting import ballots_of
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import Checked, Published
+from codeconvoy.workers.git.forge.markdown import block, inline
+from codeconvoy.workers.git.references import defuse
+from codeconvoy.workers.git.trailers import one_line
+from codeconvoy.workers.runtime.projection.task_records import task_ids
+
+MAX_LIST_CHARS = 15_000
+"""The length of each list. GitHub takes 65,536 characters for the whole text."""
+_LINE_CHARS = 300
+_FINDING_CHARS = 600
+_TITLE_CHARS = 100
+_OUTPUT_CHARS = 3_000
+
+
+@dataclass(frozen=True, slots=True)
+class _Goal:
+    """An author's task, across the jobs that have continued it."""
+
+    first: TaskState
+    is_done: bool
+    has_landed: bool
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class WorkspaceReport:
+    """The work that a pull request holds."""
+
+    jobs: Sequence[JobState]
+    """The oldest first. The last one decides whether the pull request is a draft."""
+    published: Published
+    landed: Collection[str]
+    """The tasks that have changed a file which is in the pull request's diff."""
+
+    @property
+    def is_draft(self) -> bool:
+        """Whether the last job has not succeeded, or has only continued a part of unfinished work."""
+        last = self.jobs[-1]
+        if not _has_done_its_work(last) or self.published.withheld:
+            return True
+        if not last.ended and _checks(last) and not self.published.checked_commit:
+            return True  # people have put something on the branch since the check
+        return bool(_spec_of(last).retry.follow_up) and not all(goal.is_done for goal in self._goals())
+
+    def title(self) -> str:
+        """Return the first line of the first goal that has landed, and count the others."""
+        lines = [_first_line(goal.first.task.goal) for goal in self._goals() if goal.has_landed]
+        if (first := _spec_of(self.jobs[0])).planner:
+            lines = [_first_line(first.goal)]
+        title, *others = dict.fromkeys(lines or [self.published.branch])
+        return defuse(one_line(title, _TITLE_CHARS)) + (f" (and {len(others)} more)" if others else "")
+
+    def sections(self) -> dict[str, str]:
+        """Return the Markdown of each section, by name."""
+        return {
+            "goals": f"### Goals\n\n{_listed(self._goal_lines())}",
+            "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
+            "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
+            "check": f"### Check\n\n{self._check()}{self._weakened()}",
+            "cost": f"### Cost\n\n{self._cost()}",
+        }
+
+    def _goals(self) -> list[_Goal]:
+        goals: dict[str, _Goal] = {}
+        """The goals, by the id of their first task."""
+        origins: dict[str, str] = {}
+        by_subject: dict[tuple[str, str, str], str] = {}
+        for job in self.jobs:
+            for state in _authors(job):
+                task, unit = state.task, job.units[state.unit]
+                known = next((origins[one] for one in task_ids(task) if one in origins), "")
+                # A retry does not name the earlier task if that has left no work.
+                subject = task.role, task.path, task.goal
+                origin = known or (_spec_of(job).retry.job and by_subject.get(subject)) or task.task_id
+                origins[task.task_id] = by_subject[subject] = origin
+                before = goals.get(origin)
+                # A failed follow-up does not undo the work that was done before.
+                is_done = unit.stage is Stage.DONE or (before is not None and before.is_done)
+                has_landed = task.task_id in self.landed or (before is not None and before.has_landed)
+                reason = state.reason or unit.reason or state.status
+                goals[origin] = _Goal(before.first if before else state, is_done, has_landed, reason)
+        return list(goals.values())
+
+    def _goal_lines(self) -> list[str]:
+        lines = []
+        for goal in self._goals():
+            task = goal.first.task
+            subject = inline(f"{task.path}: " * bool(task.path) + _first_line(task.goal), _LINE_CHARS)
+            if not goal.is_done:
+                outcome = f": not done: {inline(goal.reason, _LINE_CHARS)}"
+            else:
+                outcome = "" if goal.has_landed else ": no change"
+            box = "x" if goal.is_done and goal.has_landed else " "
+            lines.append(f"- [{box}] {subject} ({inline(task.role, _LINE_CHARS)}){outcome}")
+        return lines
+
+    def _resolved_issues(self) -> list[int]:
+        goals, resolved = self._goals(), set[int]()
+        for job in self.jobs:
+            spec = _spec_of(job)
+            own = [goal for goal in goals if goal.first.task.job_id == job.job_id]
+            # A follow-up has the links of the job that it continues, but no goals of its own.
+            for link in spec.pull_request.closes if spec.pull_request else ():
+                needed = [goal for goal in own if link.task in ("", goal.first.name)]
+                if any(goal.has_landed for goal in needed) and all(goal.is_done for goal in needed):
+                    resolved.add(link.issue)
+        return sorted(resolved)
+
+    def _review_lines(self) -> list[str]:
+        return [
+            f"- {inline(state.task.path or _first_line(state.task.goal), _TITLE_CHARS)}: "
+            + inline(str(ballot), _LINE_CHARS)
+            for job in self.jobs
+            for state in _in_order(job)
+            for ballot in ballots_of([state])
+        ]
+
+    def _check(self) -> str:
+        for job in reversed(self.jobs):
+            for command, result in reversed(_checks(job)):
+                when = "" if job is self.jobs[-1] else ", before the latest job"
+                outcome = "passed" if result.passed else f"failed with exit status {result.exit_code}"
+                parts = [f"The check {outcome if result.executed else 'could not run'}{when}."]
+                parts += [block(command, _OUTPUT_CHARS)] if command else []
+                if not result.passed and result.detail.strip():
+                    parts.append(block(last_lines(result.detail, _OUTPUT_CHARS), _OUTPUT_CHARS))
+                return "\n\n".join(parts)
+        has_check = any(_spec_of(job).check for job in self.jobs)
+        return "The job ended before its last check." if has_check else "No check is set."
+
+    def _weakened(self) -> str:
+        """Name the weakened tests right below the check's result, which they qualify."""
+        states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
+        lines = [
+            f"- {inline(line, _FINDING_CHARS)}"
+            for state in states
+            for line in describe_findings(state.weakened)
+        ]
+        return f"\n\n**The work weakens tests or the check:**\n\n{_listed(lines)}" if lines else ""
+
+    def _cost(self) -> str:
+        exact = [job for job in self.jobs if has_ledger(job)]
+        usd = sum(job_cost(job, job.usd) for job in self.jobs)
+        jobs = f"{len(self.jobs)} job{'s' * (len(self.jobs) > 1)}"
+        if not usd:
+            return f"No cost was reported in {jobs}."
+        return f"{'At least ' * (len(exact) < len(self.jobs))}{dollars(usd)} in {jobs}."
+
+
+def _spec_of(job: JobState) -> JobSpec:
+    assert job.spec is not None, "a job of a workspace has a spec"
+    return job.spec
+
+
+def _has_done_its_work(job: JobState) -> bool:
+    """Return whether a job has succeeded, or has failed only because it could not publish or push."""
+    if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not job.units:
+        return False
+    results = [state.result for state in _in_order(job) if _is_final_check(state)]
+    has_passed = all(isinstance(result, Checked) and result.passed for result in results[-1:])
+    return has_passed and all(unit.stage is Stage.DONE for unit in job.units.values())
+
+
+def _is_final_check(state: TaskState) -> bool:
+    kind = kind_of(state.task.work)
+    return kind.result is Checked and kind.follows_close
+
+
+def _in_order(job: JobState) -> list[TaskState]:
+    return sorted(job.tasks.values(), key=lambda state: state.number)
+
+
+def _authors(job: JobState) -> Iterator[TaskState]:
+    return (state for state in _in_order(job) if kind_of(state.task.work).takes_messages)
+
+
+def _checks(job: JobState) -> list[tuple[str, Checked]]:
+    """Return the command and the result of each final check."""
+    return [
+        (state.task.command, state.result)
+        for state in _in_order(job)
+        if _is_final_check(state) and isinstance(state.result, Checked)
+    ]
+
+
+def _first_line(text: str) -> str:
+    return text.strip().partition("\n")[0]
+
+
+def _listed(lines: Sequence[str]) -> str:
+    size = 0
+    for number, line in enumerate(lines):
+        size += len(line) + 1
+        if size > MAX_LIST_CHARS:
+            return "\n".join((*lines[:number], f"- and {len(lines) - number:,} more"))
+    return "\n".join(lines)

@@ -1,0 +1,193 @@
+"""Gitea. A draft is a pull request whose title begins with `WIP:`, and a reply is a review of its own."""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from http import HTTPStatus
+from itertools import count
+from typing import Any, TypeVar
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.git.forge.api import ForgeRefusal
+from codeconvoy.workers.git.forge.common import PostJson, PullJson, RestForge, UserJson
+from codeconvoy.workers.git.forge.protocol import (
+    CodeLocation,
+    CommentKind,
+    FailedCheck,
+    ForgeComment,
+    PullRequest,
+    RepositoryName,
+)
+
+_LIMIT = "limit=50"
+_DRAFT = "WIP: "
+_DRAFT_PREFIX = re.compile(r"\A(?:WIP:|\[WIP\])\s*", re.IGNORECASE)
+
+
+class _Review(PostJson, kw_only=True):
+    state: str
+    commit_id: str = ""
+    comments_count: int = 0
+    dismissed: bool = False
+
+
+class _LineComment(PostJson, kw_only=True):
+    path: str
+    commit_id: str = ""
+    diff_hunk: str = ""
+    position: int = 0
+    """The line in the new file."""
+    original_position: int = 0
+    """The line in the old file."""
+    resolver: UserJson | None = None
+
+
+class _Status(msgspec.Struct):
+    id: int
+    status: str
+    context: str
+    description: str = ""
+    target_url: str = ""
+
+
+class _Statuses(msgspec.Struct):
+    statuses: list[_Status] | None = None
+
+
+class _Permissions(msgspec.Struct):
+    push: bool
+
+
+class _Access(msgspec.Struct):
+    permissions: _Permissions
+
+
+class _Team(msgspec.Struct):
+    permission: str = ""
+    units_map: dict[str, str] | None = None
+
+    @property
+    def can_write(self) -> bool:
+        return self.permission in ("admin", "owner") or (self.units_map or {}).get("repo.code") == "write"
+
+
+T = TypeVar("T")
+
+
+class GiteaForge(RestForge):
+    """A repository on Gitea."""
+
+    @override
+    async def check_head(self, head: RepositoryName) -> None:
+        await super().check_head(head)
+        # `git push --dry-run` succeeds for a reader, since readers may push to refs/for/.
+        if not (await self._api.read(f"/repos/{head}", _Access)).permissions.push:
+            reason = f"the user of {self._api.host.token_source} may not push to {head}"
+            raise BadInput(
+                "pull_request", reason, "Ask for write access, or push to a fork: --pr-fork REMOTE"
+            )
+
+    @override
+    async def can_write(self, login: str) -> bool | None:
+        if (known := await super().can_write(login)) is not None:
+            return known
+        # Only admins may ask for a permission. Assignees are the writers, and the members of teams that read.
+        assignees = await self._api.read(f"{self._path}/assignees", list[UserJson])
+        if login.lower() not in {user.login.lower() for user in assignees}:
+            return False
+        try:
+            teams = await self._api.read(f"{self._path}/teams", list[_Team])
+        except ForgeRefusal as refusal:
+            is_of_a_user = refusal.status == HTTPStatus.METHOD_NOT_ALLOWED
+            return True if is_of_a_user else None
+        return True if all(team.can_write for team in teams) else None
+
+    @override
+    async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
+        # Gitea has no filter for the branch.
+        path = f"{self._path}/pulls?{_LIMIT}"
+        pending = await self._pages(f"{path}&state=open", list[PullJson], list)
+        closed = await self._api.read(f"{path}&state=closed&sort=recentupdate", list[PullJson])
+        return [
+            one.convert() for one in (*pending, *closed) if one.is_from(head) and one.head.label == branch
+        ]
+
+    @override
+    async def create(
+        self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
+    ) -> PullRequest:
+        data = {
+            "title": _DRAFT * is_draft + title,
+            "body": body,
+            "head": branch if head == self.repository else f"{head.owner}:{branch}",
+            "base": base,
+        }
+        return (await self._api.write("POST", f"{self._path}/pulls", data, PullJson)).convert()
+
+    @override
+    async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
+        title = _DRAFT * is_draft + _DRAFT_PREFIX.sub("", pull.title)
+        await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"title": title}, PullJson)
+
+    @override
+    async def comments(self, pull: PullRequest) -> Sequence[ForgeComment]:
+        path, found = f"{self._path}/pulls/{pull.number}/reviews", list[ForgeComment]()
+        resolved: set[tuple[str, int]] = set()
+        for review in await self._pages(f"{path}?{_LIMIT}", list[_Review], list):
+            if review.state == "PENDING":
+                continue
+            is_settled = review.dismissed or review.state == "APPROVED"
+            found.append(review.as_comment(CommentKind.REVIEW, is_settled=is_settled))
+            if review.comments_count:
+                for one in await self._api.read(f"{path}/{review.id}/comments", list[_LineComment]):
+                    # The comment's own commit is the one that wrote the line, where it may have had
+                    # another number.
+                    location = CodeLocation(review.commit_id or one.commit_id, one.path, one.position)
+                    thread, plain = one.position or -one.original_position, one.as_comment(CommentKind.LINE)
+                    found.append(replace(plain, location=location, hunk=one.diff_hunk, thread=thread))
+                    if one.resolver is not None:
+                        resolved.add((one.path, thread))
+        others = await self._api.read(f"{self._path}/issues/{pull.number}/comments", list[PostJson])
+        return [
+            *(
+                replace(one, is_settled=(one.location.path, one.thread) in resolved) if one.location else one
+                for one in found
+            ),
+            *(one.as_comment(CommentKind.CONVERSATION) for one in others),
+        ]
+
+    @override
+    async def failed_checks(self, commit: str) -> Sequence[FailedCheck]:
+        path = f"{self._path}/commits/{commit}/status?{_LIMIT}"
+        return [
+            FailedCheck(one.context, commit, one.target_url, one.description)
+            for one in await self._pages(path, _Statuses, lambda page: page.statuses or [])
+            if one.status in ("failure", "error")
+        ]
+
+    @override
+    async def output_of(self, check: FailedCheck) -> str:
+        return ""
+
+    @override
+    async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
+        data: dict[str, object] = {"event": "COMMENT", "body": body}
+        if to is not None and to.location is not None:
+            side = "new_position" if to.thread > 0 else "old_position"
+            comment = {"path": to.location.path, side: abs(to.thread), "body": body}
+            data = {"event": "COMMENT", "commit_id": to.location.commit, "comments": [comment]}
+        await self._api.write("POST", f"{self._path}/pulls/{pull.number}/reviews", data, PostJson)
+
+    async def _pages(self, path: str, kind: type[T], items_of: Callable[[T], Sequence[Any]]) -> list[Any]:
+        """Read pages until one has nothing new. Not all lists have a `Link`, and servers limit the size."""
+        found: dict[int, Any] = {}
+        for number in count(1):
+            page = items_of(await self._api.read(f"{path}&page={number}", kind))
+            if all(item.id in found for item in page):
+                break
+            found |= {item.id: item for item in page}
+            self._api.check_length(path, len(found))
+        return list(found.values())

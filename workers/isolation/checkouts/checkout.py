@@ -1,0 +1,117 @@
+"""A directory that holds a snapshot, in which a program works.
+
+The program may change anything there, also `.git`: nothing here relies on it.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from pathlib import Path
+
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.workers.isolation.checkouts.collecting import Collected, collect
+from codeconvoy.workers.isolation.checkouts.moving import Moved, Mover, Newer
+from codeconvoy.workers.isolation.checkouts.overlay import Overlay
+from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
+from codeconvoy.workers.isolation.checkouts.working_tree import WorkingTree, updating
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+
+
+class Checkout:
+    """A checkout, as `Checkouts.open` makes it. The caller removes its directory."""
+
+    def __init__(self, path: Path, tree: SnapshotTree, newer: Newer, overlay: Overlay | None = None) -> None:
+        """Write the files of a snapshot, and a git repository, to an empty directory.
+
+        Args:
+            path: the directory. Beside it another one is made for files that are about to be replaced.
+            tree: the snapshot.
+            newer: reads newer snapshots.
+            overlay: the mount at the directory. Only the difference from its layer is written.
+        """
+        self.path = path
+        self._work = WorkingTree(path, tree, overlay)
+        self._mover = Mover(self._work, newer)
+
+    @property
+    def snapshot(self) -> int:
+        """The last change that the checkout holds."""
+        return self.tree.number
+
+    @property
+    def tree(self) -> SnapshotTree:
+        """The files of the checkout's snapshot."""
+        return self._work.tree
+
+    @property
+    def secrets(self) -> SharedSecrets:
+        """The secrets that must not be among the edits. Replace them if the sandbox has shared files."""
+        return self._work.secrets
+
+    @secrets.setter
+    def secrets(self, secrets: SharedSecrets) -> None:
+        self._work.secrets = secrets
+
+    def content_of(self, path: str) -> bytes | None:
+        """Return the content of a file in the snapshot, or None if it has no such file."""
+        entry = self.tree.files.get(path)
+        return None if entry is None else self.tree.contents.read(entry.blob)
+
+    async def collect(self, limit: int = MAX_PROPOSAL_BYTES) -> Collected:
+        """Collect the program's edits and reads so far, with up to `limit` bytes of contents.
+
+        Call it now and then while the program works: a later search hides that a file was opened by itself.
+
+        Raises:
+            AgentError: the program has made too many files.
+        """
+        return await asyncio.to_thread(collect, self._work, limit)
+
+    async def move_to(self, number: int, *, with_markers: bool = False) -> Moved:
+        """Bring the checkout to a newer snapshot, with the program's edits on top.
+
+        Files that the program has not edited are replaced, the others are merged. That happens by whole
+        changes: if there is a conflict, the checkout goes as far as there is none. Nothing is done if the
+        program changes the same files at the same time; then try again later.
+
+        Args:
+            number: the last change that the snapshot holds.
+            with_markers: go the whole way, and write git's conflict markers. For a program that doesn't run.
+
+        Raises:
+            AgentError: the program has made too many files, or has filled its disk.
+            Unavailable: the snapshot can't be read.
+        """
+        return await self._mover.move_to(number, with_markers=with_markers)
+
+    async def add_generated(self, write: Callable[[], Awaitable[None]]) -> None:
+        """Let `write` add files that are no edits, unless the program changes them or adds them to git."""
+        before = await asyncio.to_thread(self._work.list)
+        await write()
+        self._work.known.note_generated((await asyncio.to_thread(self._work.list)).files, before.files)
+
+    def write_edits(self, edits: Collection[FileChange]) -> None:
+        """Write and delete files while no program runs. They count even if git would ignore them.
+
+        Raises:
+            AgentError: the program has filled its disk.
+        """
+        tree = with_edits(self.tree, edits)
+        files = {edit.path: edit.after for edit in edits if edit.after is not None}
+        files |= tree.conversions.on_disk(files, tree.contents)
+        with updating(), Directory(self.path) as directory:
+            # All at first, and a directory's files before itself: either may become the other.
+            for edit in sorted(edits, key=lambda edit: edit.path, reverse=True):
+                directory.remove(edit.path)
+            for path, entry in files.items():
+                directory.write(path, tree.contents.read(entry.blob), mode=entry.mode)
+        self._work.index.keep(files)
+
+    def recall_reads(self, reads: Mapping[str, int]) -> None:
+        """Count files as read that the program knows from another checkout, until it reads them again.
+
+        Args:
+            reads: the snapshot in which it has read each file.
+        """
+        self._work.known.recall_reads(reads, self.tree)

@@ -1,0 +1,130 @@
+"""Finds the edits of a program in its checkout."""
+
+import os
+import stat
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.workers.isolation.checkouts.blob_reader import BlobReader
+from codeconvoy.workers.isolation.checkouts.git_directory import (
+    detached_at,
+)
+from codeconvoy.workers.isolation.checkouts.listing import Listing
+from codeconvoy.workers.isolation.checkouts.update import FileChange
+from codeconvoy.workers.isolation.checkouts.working_tree import WorkingTree
+from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+
+TOO_LARGE = f"all edits together are over {MAX_PROPOSAL_BYTES} bytes"
+
+
+@dataclass(frozen=True, slots=True)
+class Collected:
+    """The edits and reads of a program in its checkout."""
+
+    snapshot: int
+    """The last change that the checkout holds."""
+    edits: tuple[FileChange, ...]
+    """The edits that `git add --all` would find, so without ignored files."""
+    reads: Mapping[str, int]
+    """Files that were opened one by one and not edited, each with the snapshot that it was read in. If the
+    file system doesn't record reads, these are all files."""
+    searched: frozenset[str]
+    """Files that were only read together with many others."""
+    left_out: Mapping[str, str]
+    """Files that can't be proposed, with the reason. If that is `TOO_LARGE`, the edits are not whole."""
+
+
+class Edits(NamedTuple):
+    """How the files differ from the snapshot."""
+
+    changes: tuple[FileChange, ...]
+    left_out: Mapping[str, str]
+    """Files that can't be proposed, with the reason."""
+
+
+def collect(work: WorkingTree, limit: int) -> Collected:
+    """Collect the edits, with up to `limit` bytes of contents, and the reads."""
+    listing = work.list()
+    made = find_edits(work, listing, limit)
+    edited = {edit.path for edit in made.changes}
+    reads = work.known.read_in(work.tree)
+    return Collected(
+        snapshot=work.tree.number,
+        edits=made.changes,
+        reads={
+            path: number
+            for path, number in reads.items()
+            if path not in edited and not work.tree.obstacle(path)
+        },
+        searched=frozenset(work.known.reads.searched - reads.keys() - edited),
+        left_out={**made.left_out, **_unusable_git_state(work)},
+    )
+
+
+def _unusable_git_state(work: WorkingTree) -> dict[str, str]:
+    """Find changes in `.git` because of which the files are not the program's whole work."""
+    found = {
+        path: f"only a person can move the submodule to commit {commit}"
+        for path, commit in work.index.moved_submodules().items()
+    }
+    with Directory(work.path) as directory:
+        if detached_at(directory, work.tree.history) not in ("", work.commit):
+            found[".git/HEAD"] = "it is at an older commit or a base branch, which would undo later work"
+    return found
+
+
+def find_edits(work: WorkingTree, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> Edits:
+    """Find the files that differ from the snapshot."""
+    edits: list[FileChange] = []
+    left_out = dict(listing.left_out)
+    with Directory(work.path) as directory:
+        touched = {path for path, about in listing.files.items() if not work.known.is_untouched(path, about)}
+        reader = BlobReader(directory, work.tree, listing, touched)
+        if shared := reader.out_of_lfs - listing.files.keys():
+            return find_edits(work, work.list(shared), room)
+        own = [
+            path
+            for path in reader.paths
+            if path in work.index.added or not work.known.is_generated(path, listing.files[path])
+        ]
+        # New files come last: they may be many, and nobody's work.
+        for path in sorted(own, key=lambda path: (path not in work.tree.files, path)):
+            about, known = listing.files[path], work.tree.files.get(listing.original(path))
+            # A large file that is as the snapshot has it takes no room.
+            content = reader.read(path, max(room, work.tree.length(known) if known else 0) + 1)
+            if content is None:  # a running program has just removed it
+                continue
+            after = Entry(blob=blob_id(content), mode=mode_of(about))
+            # The log has the content of a file whose mode alone has changed.
+            length = 0 if known is not None and after.blob == known.blob else len(content)
+            if after == known:
+                if time.time_ns() - about.st_ctime_ns > TICK_SECONDS * 10**9:
+                    work.known.note_untouched({path: about})
+            elif (
+                obstacle := listing.obstacle(path)
+                or reader.obstacle(path, after, content)
+                or work.secrets.obstacle(path, content)
+            ):
+                left_out[path] = obstacle
+            elif length > room:
+                left_out[path] = TOO_LARGE
+            else:
+                room -= length
+                edits.append(FileChange(path, known, after, content))
+    gone = listing.gone - left_out.keys()
+    left_out |= {path: obstacle for path in gone if (obstacle := work.tree.obstacle(path))}
+    edits += [FileChange(path, work.tree.files[path], None, None) for path in sorted(gone - left_out.keys())]
+    return Edits(tuple(edits), left_out)
+
+
+def mode_of(about: os.stat_result) -> Mode:
+    """Return the mode that git gives a file."""
+    if stat.S_ISLNK(about.st_mode):
+        return Mode.SYMLINK
+    return Mode.EXECUTABLE if about.st_mode & stat.S_IXUSR else Mode.FILE

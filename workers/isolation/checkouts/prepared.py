@@ -1,0 +1,235 @@
+"""The result of a job's `prepare` command: what it has read and written, and how that gets into a sandbox."""
+
+import contextlib
+import os
+import shutil
+import stat
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.isolation.checkouts.download_caches import keep_only_caches
+from codeconvoy.workers.isolation.checkouts.file_table import FileTable
+from codeconvoy.workers.isolation.checkouts.prepare_inputs import Inputs
+from codeconvoy.workers.isolation.sandbox.directory import Directory, give
+from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
+from codeconvoy.workers.isolation.sandbox.limits import Limits
+from codeconvoy.workers.isolation.sandbox.places import in_pages
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+
+SHARED_FROM_BYTES = 64 * 1024**2
+"""A folder of this size is shared instead of copied. Smaller ones are copied because rename(2) fails with
+EXDEV for a shared directory, as it does in a container."""
+LAYER, COPIES, OUTPUT = "layer", "copies", "output"
+"""Names in the directory of a result. The first two are laid out like the files of a sandbox."""
+
+
+class Build(msgspec.Struct, frozen=True, kw_only=True):
+    """Describes what a build cache was made from."""
+
+    commit: str
+    differing: frozenset[str]
+    """The files of which it may hold another version than that commit."""
+    workspace: str
+    """Set if it was built with the landed changes of a workspace. No other one may use it then."""
+    command: str
+    prepared: str
+    """The name of the result of `prepare` that it was built with."""
+    has_generated_files: bool
+    """Copied from the manifest of the `prepared` result."""
+    is_partial: bool
+    """The command was stopped at its time limit."""
+    begun_ns: int
+    """When the first cache was stored that this one builds on."""
+    ended_ns: int
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """Describes a stored result, or a build cache."""
+
+    inputs: Inputs | None
+    """The inputs of the result; None for a build cache."""
+    changed: tuple[str, ...]
+    """Files of the snapshot that the command has changed or deleted."""
+    size: int
+    """Bytes of all that it has written."""
+    build: Build | None = None
+    has_generated_files: bool = False
+    """The command has left more in the checkout than a lock file."""
+
+
+@dataclass(frozen=True, slots=True, weakref_slot=True)
+class Prepared:
+    """A stored result. It stays on disk as long as this object exists."""
+
+    directory: Path
+    manifest: Manifest
+    parts: Sequence["Prepared"] = ()
+    """Set by `joined`: the results whose files are installed, in place of this one's."""
+    outdated: frozenset[str] = frozenset()
+    """The tracked files that must look newer than `built_ns`."""
+    built_ns: int = 0
+
+    @staticmethod
+    def joined(parts: Sequence["Prepared"], outdated: frozenset[str], built_ns: int) -> "Prepared":
+        """Return a result together with build caches. Of two files at one path, the first is taken."""
+        first, size = parts[0], sum(part.manifest.size for part in parts)
+        manifest = msgspec.structs.replace(first.manifest, size=size)
+        return Prepared(first.directory, manifest, parts, outdated, built_ns)
+
+    @property
+    def _directories(self) -> list[Path]:
+        return [part.directory for part in self.parts or (self,)]
+
+    def add_room(self, limits: Limits) -> Limits:
+        """Return the limits for a sandbox that also holds this result."""
+        return replace(limits, disk_bytes=limits.disk_bytes + self.manifest.size)
+
+    async def install(self, sandbox: Sandbox) -> None:
+        """Add the new files to a sandbox whose checkout is written. Files that are there stay as they are."""
+        await self._add(sandbox, (HOME, CHECKOUT))
+        if self.outdated:
+            await sandbox.in_thread(self._touch_outdated, sandbox.checkout)
+
+    def _touch_outdated(self, root: Path) -> None:
+        with Directory(root) as checkout:
+            for parent, _, name in (path.rpartition("/") for path in self.outdated):
+                with (
+                    contextlib.suppress(FileNotFoundError, NotADirectoryError),
+                    checkout.folder(parent) as at,
+                ):
+                    about = os.stat(name, dir_fd=at, follow_symlinks=False)
+                    if about.st_mtime_ns <= self.built_ns:
+                        times = about.st_atime_ns, max(time.time_ns(), self.built_ns + 1)
+                        os.utime(name, ns=times, dir_fd=at, follow_symlinks=False)
+
+    async def restore(self, sandbox: Sandbox) -> None:
+        """Make a fresh checkout exactly what the command has left, with its changes to tracked files."""
+        with Directory(sandbox.checkout) as checkout:
+            for path in self.manifest.changed:
+                checkout.remove(path)
+        await self.install(sandbox)
+
+    async def install_caches(self, sandbox: Sandbox) -> None:
+        """Add only the caches in the home, for another run of the command."""
+        await self._add(sandbox, (HOME,))
+        await sandbox.in_thread(keep_only_caches, sandbox.home)
+
+    def layers_beneath(self, sandbox: Sandbox, *tracked: FileTable) -> list[Path]:
+        """Return the layers that can be mounted beneath tracked files. `install` copies the others."""
+        names = [path.name for layer in self._layers((CHECKOUT,)) for path in (layer / CHECKOUT).iterdir()]
+        collides = any(name in files or files.has_folder(name) for name in names for files in tracked)
+        return self._mountable(sandbox, (HOME,) if collides else (HOME, CHECKOUT))
+
+    def _layers(self, parts: tuple[str, ...]) -> list[Path]:
+        # Each layer is a root of its own, so that the home can be shared without the checkout.
+        return self._existing(LAYER, parts)
+
+    def _existing(self, kind: str, parts: tuple[str, ...]) -> list[Path]:
+        return [path for one in self._directories for part in parts if (path := one / kind / part).exists()]
+
+    def _mountable(self, sandbox: Sandbox, parts: tuple[str, ...]) -> list[Path]:
+        user = sandbox.checkout.stat().st_uid
+        return [layer for layer in self._layers(parts) if (layer / layer.name).stat().st_uid == user]
+
+    async def _add(self, sandbox: Sandbox, parts: tuple[str, ...]) -> None:
+        if layers := self._mountable(sandbox, parts):
+            await sandbox.add_layers(layers)
+        copies = self._existing(COPIES, parts)
+        copies += [layer / layer.name for layer in self._layers(parts) if layer not in sandbox.layers]
+        owner = sandbox.checkout.stat()
+        try:
+            for source in copies:
+                await sandbox.in_thread(copy_new, source, sandbox.root / source.name, owner)
+        except OSError as error:
+            raise AgentError(
+                f"the files that `prepare` has made can't be copied: {error.strerror}"
+            ) from error
+
+    def find(self, path: str) -> Iterator[Path]:
+        """Yield the places where a path of the sandbox may be stored."""
+        yield self.directory / LAYER / path.partition("/")[0] / path
+        yield self.directory / COPIES / path
+
+
+def store_files(
+    root: Path, sizes: dict[str, int], directory: Path, older: Prepared | None, begun_ns: int
+) -> None:
+    """Copy what a command has written out of its sandbox.
+
+    Args:
+        root: of the sandbox's files. No program runs there.
+        sizes: the paths to copy, each with its `measure`.
+        directory: the new result.
+        older: the result whose caches the command has begun with. Untouched files are linked to its files.
+        begun_ns: when the command has begun.
+    """
+
+    def link(source: str, target: str, about: os.stat_result) -> bool:
+        if older is None or about.st_ctime_ns >= begun_ns:
+            return False
+        for stored in older.find(source.removeprefix(f"{root}/")):
+            # A symlink on the way could lead to any file of the host.
+            if os.path.realpath(stored) == str(stored) and stored.is_file():
+                known = stored.stat()
+                if (known.st_size, known.st_mtime_ns) == (about.st_size, about.st_mtime_ns):
+                    os.link(stored, target)
+                    return True
+        return False
+
+    owner = (root / CHECKOUT).stat()
+    for path, size in sizes.items():
+        part, _, name = path.partition("/")
+        # Only at the top: a tracked folder with shared content could not be renamed by `git mv`.
+        is_shared = (
+            size >= SHARED_FROM_BYTES and "/" not in name and stat.S_ISDIR(os.lstat(root / path).st_mode)
+        )
+        target = directory / LAYER / part / path if is_shared else directory / COPIES / path
+        target.parent.mkdir(parents=True, exist_ok=True)
+        give(target.parent, owner)
+        copy_new(root / path, target, owner, link)
+
+
+def measure(path: Path) -> int:
+    """Return the bytes of memory that a copy of a file or directory takes."""
+    size, waiting = 0, [str(path)]
+    while waiting:
+        about = os.lstat(name := waiting.pop())
+        size += in_pages(about.st_size)
+        if stat.S_ISDIR(about.st_mode):
+            waiting += (f"{name}/{entry}" for entry in os.listdir(name))
+    return size
+
+
+def copy_new(
+    source: Path,
+    target: Path,
+    owner: os.stat_result,
+    link: Callable[[str, str, os.stat_result], bool] | None = None,
+) -> None:
+    """Copy a file or directory with its times. Nothing is replaced, and no symlink is followed.
+
+    Sockets, pipes and setuid bits are left out. If `link` returns True for a file, it has made the copy.
+    """
+    waiting = [(str(source), str(target))]
+    while waiting:
+        old, new = waiting.pop()
+        about, exists = os.lstat(old), os.path.lexists(new)
+        if stat.S_ISDIR(about.st_mode):
+            if not exists:
+                os.mkdir(new, about.st_mode & 0o777 | stat.S_IRWXU)
+                give(new, owner)
+            if stat.S_ISDIR(os.lstat(new).st_mode):
+                waiting += ((f"{old}/{name}", f"{new}/{name}") for name in os.listdir(old))
+        elif not exists and stat.S_ISLNK(about.st_mode):
+            os.symlink(os.readlink(old), new)
+            give(new, owner)
+        elif not exists and stat.S_ISREG(about.st_mode) and not (link and link(old, new, about)):
+            shutil.copyfile(old, new)
+            os.chmod(new, about.st_mode & 0o777)
+            os.utime(new, ns=(about.st_atime_ns, about.st_mtime_ns))
+            give(new, owner)

@@ -1,0 +1,150 @@
+"""Defines what a command sees in the sandbox: bubblewrap's arguments, and the environment."""
+
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from codeconvoy.workers.isolation.sandbox.host_view import HostView
+from codeconvoy.workers.isolation.sandbox.launcher import plan as places
+from codeconvoy.workers.isolation.sandbox.launcher.plan import STAGE
+from codeconvoy.workers.isolation.toolchains.programs import SYSTEM, matching
+from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
+
+LIBRARY_INSIDE = "/codeconvoy"
+"""The directory of the test reporter inside a sandbox."""
+_INSIDE = {
+    places.SHARED_MEMORY: "/dev/shm",
+    places.TEMPORARY: "/tmp",
+    places.HOME: "/home/agent",
+    places.CHECKOUT: "/checkout",
+}
+"""The paths of the writable directories inside a sandbox."""
+ACCOUNTS: Mapping[str, str] = {
+    "passwd": f"agent:x:{places.NOBODY}:{places.NOBODY}:agent:/home/agent:/bin/sh\n",
+    "group": f"agent:x:{places.NOBODY}:\n",
+    "hosts": f"127.0.0.1 localhost {os.uname().nodename}\n",
+}
+"""Files of /etc: some programs don't start without a name of their user."""
+EMPTY = "empty"
+"""The file of the library that is shown in place of a hidden one."""
+_SYSTEM_FILES = (
+    *("ld.so.cache", "alternatives", "os-release", "localtime", "timezone", "services", "protocols"),
+    *("mime.types", "fonts", "ssl/certs", "ssl/cert.pem", "ssl/openssl.cnf", "ca-certificates/extracted"),
+    *(
+        "pki/tls/certs",
+        "pki/tls/cert.pem",
+        "pki/tls/openssl.cnf",
+        "pki/ca-trust",
+        "pki/java",
+        "crypto-policies",
+    ),
+    *("java", "java*jdk*", "maven/m2.conf", "maven/logging", "maven/toolchains.xml", "m2.conf"),
+)
+"""The files of /etc that programs need. Maven's settings.xml is left out: it may hold passwords."""
+_OFFLINE = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_offline": "true"}
+"""Variables without which the tools fail on a request, although their caches have everything."""
+
+
+def inside(directory: str, stage: str) -> str:
+    """Return the path of a directory of the stage, as the command sees it."""
+    return _INSIDE[directory] if stage == STAGE else f"{stage}/{directory}"
+
+
+def environment_of(stage: str, toolchains: Toolchains, given: Mapping[str, str]) -> dict[str, str]:
+    """Return the whole environment of a command. Of the worker's it has only what the toolchains pass on.
+
+    Args:
+        stage: `STAGE`, or without a sandbox the directory that replaces it.
+        toolchains: the user's tools.
+        given: the variables of this command.
+    """
+    home = inside(places.HOME, stage)
+    return {
+        "USER": "agent",
+        "LANG": "C.UTF-8",
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "UV_LINK_MODE": "copy",  # home and checkout are separate mounts
+        **({} if "HTTPS_PROXY" in given or stage != STAGE else _OFFLINE),
+        **toolchains.environment(home),
+        "HOME": home,
+        "TMPDIR": inside(places.TEMPORARY, stage),
+        **given,
+    }
+
+
+def system_files() -> list[str]:
+    """Return the files and directories of /etc that every sandbox shows."""
+    return [str(path) for path in matching(Path("/etc"), _SYSTEM_FILES)]
+
+
+def bubblewrap_arguments(
+    program: str,
+    view: HostView,
+    filter_descriptor: int,
+    start: str = "",
+    variables: Mapping[str, str] | None = None,
+) -> list[str]:
+    """bubblewrap's arguments, up to the command. All but the directories of `_INSIDE` is read-only.
+
+    Args:
+        program: the path of bubblewrap.
+        view: what the command sees of the host.
+        filter_descriptor: of the filter of system calls.
+        start: the folder of the checkout that the command starts in.
+        variables: set for the command alone. In bubblewrap's own environment, LD_PRELOAD would run outside.
+    """
+    nobody = str(places.NOBODY)
+    # The network is the sandbox's own already.
+    made = [program, "--unshare-all", "--share-net", "--unshare-user", "--die-with-parent", "--new-session"]
+    made += ["--cap-drop", "ALL", "--uid", nobody, "--gid", nobody, "--seccomp", str(filter_descriptor)]
+    made += ["--proc", "/proc", *_hidden_in_proc(), "--dev", "/dev"]
+    made += ["--bind", f"{STAGE}/{places.SHARED_MEMORY}", "/dev/shm", "--remount-ro", "/dev"]
+    for name in SYSTEM:
+        if os.path.islink(name):
+            made += ["--symlink", os.readlink(name), name]
+        else:
+            made += ["--ro-bind-try", name, name]
+    for name in system_files():
+        made += ["--ro-bind-try", name, name]
+    for name in ACCOUNTS:
+        made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}/{name}", f"/etc/{name}"]
+    made += ["--ro-bind", f"{STAGE}/{places.LIBRARY}", LIBRARY_INSIDE]
+    for directory in (places.TEMPORARY, places.HOME, places.CHECKOUT):
+        made += ["--bind", f"{STAGE}/{directory}", _INSIDE[directory]]
+    made += _host_arguments(view)  # after /tmp, where its paths may be
+    for name, value in (variables or {}).items():
+        made += ["--setenv", name, value]
+    return [*made, "--remount-ro", "/", "--chdir", str(Path(_INSIDE[places.CHECKOUT], start)), "--"]
+
+
+def _host_arguments(view: HostView) -> Iterator[str]:
+    if view.project:
+        yield from ("--tmpfs", view.project)
+    for number, name in enumerate(view.read_only):
+        yield from ("--ro-bind", f"{STAGE}/{places.READ_ONLY}/{number}", name)
+    for name in view.hidden:
+        empty = f"{STAGE}/{places.LIBRARY}/{EMPTY}"
+        if os.path.isdir(name):  # without the file `history`, `conda run` takes it for no environment
+            yield from ("--tmpfs", name, "--ro-bind", empty, f"{name}/history", "--remount-ro", name)
+        else:
+            yield from ("--ro-bind", empty, name)
+    for name in view.links:
+        yield from ("--symlink", f"{_INSIDE[places.CHECKOUT]}/{name}", f"{view.project}/{name}")
+    if view.project:
+        yield from ("--remount-ro", view.project)
+
+
+def _hidden_in_proc() -> Iterator[str]:
+    """Arguments that make the host's part of /proc read-only, and hide what only root may read.
+
+    It belongs to the host's root. That is who the command still is, without any privilege, if the worker
+    runs as root and may not change its user.
+    """
+    for entry in os.scandir("/proc"):
+        if entry.name.isdigit() or entry.is_symlink():  # the sandbox has its own
+            continue
+        mode = entry.stat().st_mode
+        if entry.is_file() and not mode & 0o044:
+            yield from ("--ro-bind", "/dev/null", entry.path)
+        elif mode & 0o222 or (entry.is_dir() and entry.name != "sysvipc"):
+            yield from ("--ro-bind-try", entry.path, entry.path)

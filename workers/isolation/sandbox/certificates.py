@@ -1,0 +1,77 @@
+"""The certificate authorities that a sandbox trusts.
+
+To add a login to a request over HTTPS, or to check that it is a download, the worker must be the other end of
+that connection. Such a sandbox also trusts an authority of its own, whose key stays with the worker.
+"""
+
+import contextlib
+import os
+import re
+import ssl
+import warnings
+from collections.abc import Iterator
+from functools import cached_property, lru_cache
+from pathlib import Path
+
+from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess
+
+JAVA_PASSWORD = "changeit"
+"""Java needs one to open a trust store, though the store holds nothing secret."""
+_KEPT_CONTEXTS = 32
+_SYSTEM_BUNDLES = (
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/cert.pem",
+)
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTIFICATE-----")
+
+
+class Certificates:
+    """The system's authorities, those of the user's tool settings, and if needed the sandbox's own."""
+
+    def __init__(self, web: WebAccess, *, decrypts_all: bool = False) -> None:
+        # Only certificates are copied: a PEM file may hold a private key too.
+        self._trusted = list(dict.fromkeys(_read_certificates(*_SYSTEM_BUNDLES, *web.certificates)))
+        self._own: list[bytes] = []
+        self.as_server = lru_cache(_KEPT_CONTEXTS)(self._issue)
+        """Returns the context for the worker's end of a connection that is meant for a host."""
+        self.has_authority = decrypts_all or any(
+            one.authorization and one.origin.scheme == "https" for one in web.mirrors
+        )
+        if self.has_authority:
+            import trustme  # slow to import, and many processes never need it
+
+            self._authority = trustme.CA(organization_name="codeconvoy", organization_unit_name="one sandbox")
+            self._own.append(self._authority.cert_pem.bytes())
+
+    def _issue(self, host: str) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._authority.issue_cert(host).configure_cert(context)
+        return context
+
+    @cached_property
+    def as_client(self) -> ssl.SSLContext:
+        """The TLS context of the worker's own connections to mirrors."""
+        return ssl.create_default_context(cadata=b"\n".join(self._trusted).decode())
+
+    def bundle(self) -> bytes:
+        """Return all authorities as a PEM file."""
+        return b"".join(one + b"\n" for one in (*self._trusted, *self._own))
+
+    def java_store(self) -> bytes:
+        """Return all authorities as a PKCS #12 trust store."""
+        from cryptography import x509
+        from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
+
+        entries = []
+        for number, text in enumerate((*self._trusted, *self._own)):
+            # Some old authorities break today's rules of X.509.
+            with contextlib.suppress(ValueError), warnings.catch_warnings(action="ignore"):
+                entries.append(pkcs12.PKCS12Certificate(x509.load_pem_x509_certificate(text), b"%d" % number))
+        return pkcs12.serialize_java_truststore(entries, BestAvailableEncryption(JAVA_PASSWORD.encode()))
+
+
+def _read_certificates(*paths: str) -> Iterator[bytes]:
+    for path in paths:
+        if os.access(path, os.R_OK):
+            yield from _CERTIFICATE.findall(Path(path).read_bytes())

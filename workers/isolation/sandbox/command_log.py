@@ -1,0 +1,89 @@
+"""Keeps the output of `prepare` and of checks, as a terminal would have shown it."""
+
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from copy import copy
+
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.workers.isolation.sandbox.session import Session
+
+MAX_LOG_BYTES = 64 * 1024**2
+"""If the output is longer, its middle is left out."""
+
+
+class CommandLog:
+    """The commands that one task has run, each with its output and exit status."""
+
+    def __init__(
+        self,
+        echo: Callable[[bytes], None] | None = None,
+        limit: int = MAX_LOG_BYTES,
+        on_prepare: Callable[[str], Awaitable[None]] | None = None,
+    ) -> None:
+        """Begin an empty log. `echo` gets all that is written, and `on_prepare` why `prepare` runs."""
+        self._on_prepare = on_prepare
+        self._echo, self._half = echo, limit // 2
+        self._clear()
+
+    def _clear(self) -> None:
+        self._head, self._tail = bytearray(), bytearray()
+        self._written = 0
+        self._is_at_line_start = True
+
+    async def record(self, command: str, session: Session, keep: int) -> tuple[int, bytes]:
+        """Log a started command until it ends. Return its exit status and last lines, up to `keep` bytes."""
+        self.note(f"$ {command}")
+        session.close_stdin()
+        tail = bytearray()
+        async for chunk in session.chunks():
+            self.write(chunk)
+            tail += chunk
+            del tail[: -keep - 1]  # one more byte shows whether the first line is whole
+        status = await session.wait()
+        self.note("[stopped at its time limit]" if session.timed_out else f"[exit status {status}]")
+        return status, last_lines(bytes(tail), keep)
+
+    @contextmanager
+    def section(self, heading: Callable[[], str]) -> Iterator["CommandLog"]:
+        """Yield a log that is added to this one at the end, below a heading that is known only then."""
+        part = copy(self)  # with the same callbacks and limit
+        part._clear()
+        try:
+            yield part
+        finally:
+            gap = "" if not self._written else "\n" if self._is_at_line_start else "\n\n"
+            self._keep(f"{gap}=== {heading()} ===\n".encode(errors="replace") + part.content())
+
+    async def announce_prepare(self, reason: str) -> None:
+        """Report that `prepare` is about to run, and why."""
+        self.note(f"[prepare runs: {reason}]")
+        if self._on_prepare is not None:
+            await self._on_prepare(reason)
+
+    def note(self, line: str) -> None:
+        """Add a line of codeconvoy's own."""
+        self.write((b"" if self._is_at_line_start else b"\n") + f"{line}\n".encode(errors="replace"))
+
+    def write(self, chunk: bytes) -> None:
+        """Add output."""
+        if not chunk:
+            return
+        if self._echo is not None:
+            self._echo(chunk)
+        self._keep(chunk)
+
+    def _keep(self, chunk: bytes) -> None:
+        room = self._half - len(self._head)
+        self._head += chunk[:room]
+        self._tail += chunk[room:]
+        del self._tail[: -self._half]
+        self._written += len(chunk)
+        self._is_at_line_start = chunk.endswith(b"\n")
+
+    def content(self) -> bytes:
+        """Return the log. A line in its middle reports what was over the limit."""
+        if self._written == len(self._head) + len(self._tail):
+            return bytes(self._head + self._tail)
+        head = bytes(self._head[: self._head.rfind(b"\n") + 1])
+        tail = last_lines(bytes(self._tail), self._half - 1)
+        return head + f"[{self._written - len(head) - len(tail):,} bytes left out]\n".encode() + tail

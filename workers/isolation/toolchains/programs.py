@@ -1,0 +1,179 @@
+"""Finds the files that the programs on a PATH need, and the files among them that may hold secrets."""
+
+import contextlib
+import os
+import pwd
+import re
+import stat
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+
+from codeconvoy.workers.isolation.toolchains.tool_settings import read_existing
+
+SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
+"""Directories of the host that every sandbox shows."""
+MAX_SINGLE_PROGRAMS = 200
+"""Programs in one directory that can be shown one by one. Each takes a mount."""
+CONDA_RECORDS = "conda-meta"
+"""Holds an environment's stored variables, and the logins of channels in its history and packages' URLs."""
+_CONDA_ENVIRONMENTS = ("", "envs/*/", "versions/*/", "versions/*/envs/*/")
+_MAX_LINKS = 40
+_PROGRAM_FOLDERS = ("bin", "sbin", "shims", "condabin")
+_LIBRARIES = ("lib", "lib64", "libexec", "include")
+_FOLDERS_BY_MARKER: Mapping[str, tuple[str, ...]] = {
+    "pkg/tool": ("VERSION", "go.env", "api", "misc", "pkg", "src"),  # Go
+    "bin/java": ("conf", "jmods", "jre", "release"),
+    "bin/m2.conf": ("boot", "conf/logging", "conf/toolchains.xml"),  # Maven
+    CONDA_RECORDS: (CONDA_RECORDS, "share", "ssl", "go", "*-conda-linux-gnu"),
+    "Cellar": ("Cellar", "opt", "share"),  # Homebrew
+    "shims": ("shims", "version", "versions", "plugins", "*env.d"),  # pyenv, rbenv, nodenv
+    "bin/cmake": ("share/cmake*",),
+    "pyvenv.cfg": ("pyvenv.cfg",),
+}
+"""The folders that an installation needs in addition to `bin` and its libraries, by a file that identifies
+its kind."""
+_HIDDEN = (
+    *(".env", ".env.*", ".netrc", ".npmrc", ".pypirc", ".git-credentials", "credentials", "credentials.*"),
+    *("config.toml", "pip.conf", "etc/npmrc", "conf/settings.xml", "*.key", "id_rsa", "id_ed25519"),
+    *("versions/*/pip.conf", "versions/*/envs/*/pip.conf", "versions/*/etc/npmrc", "plugins/*/.git/config"),
+    *(".condarc", "condarc", "pkgs/urls", "pkgs/urls.txt", "versions/*/.condarc", "versions/*/pkgs/urls*"),
+    # No secret: this hook rewrites pyenv's read-only shims after `pip install`, and would fail the command.
+    "pyenv.d/exec/pip-rehash.bash",
+)
+
+
+def is_below(path: str | Path, folders: Iterable[str | Path]) -> bool:
+    """Return whether a path is one of the folders or inside of one, judged by its name alone."""
+    return any(f"{path}/".startswith(f"{str(folder).rstrip('/')}/") for folder in folders)
+
+
+def outermost(paths: Iterable[str | Path]) -> tuple[str, ...]:
+    """Return the paths that are inside neither each other nor `SYSTEM`, sorted."""
+    kept: list[str] = []
+    for path in sorted(set(map(str, paths))):
+        if not is_below(path, (*SYSTEM, *kept)):
+            kept.append(path)
+    return tuple(kept)
+
+
+def holds_home(folder: Path) -> bool:
+    """Return whether a directory is, or contains, the home of the worker's user or of its own owner."""
+    homes = [os.path.expanduser("~")]
+    with contextlib.suppress(KeyError, OSError):  # the owner has no account, or the directory is gone
+        homes.append(pwd.getpwuid(folder.stat().st_uid).pw_dir)
+    return any(is_below(os.path.realpath(home), [os.path.realpath(folder)]) for home in homes)
+
+
+def directories_of(prefix: Path) -> tuple[Path, ...]:
+    """Return what programs need of their installation prefix.
+
+    The rest may be private: `~/.cargo` and `~/.local` also hold tokens.
+    """
+    if _is_package(prefix):
+        return (prefix,)
+    patterns = ["bin", *_LIBRARIES]
+    if not holds_home(prefix):
+        for marker, folders in _FOLDERS_BY_MARKER.items():
+            if os.path.exists(prefix / marker):
+                patterns += folders
+    return tuple(path for path in matching(prefix, patterns) if not holds_home(path))
+
+
+def installation_of(program: Path) -> tuple[Path, ...]:
+    """Return the package or the parts of the prefix that a program belongs to; nothing for a standalone
+    program."""
+    if package := next(filter(_is_package, program.parents), None):
+        return (package,)
+    folder = program.parent
+    if folder.name in (*_PROGRAM_FOLDERS, "libexec") and not holds_home(folder):
+        return (folder, *directories_of(folder.parent))
+    return ()
+
+
+def paths_for(folder: Path) -> set[Path]:
+    """Return the files and directories that the programs in a directory of the PATH need."""
+    programs = [path for path in matching(folder, ["*"]) if _is_program(path)]
+    if is_below(folder, SYSTEM):
+        programs = [path for path in programs if path.is_symlink()]
+    elif len(programs) > MAX_SINGLE_PROGRAMS and not installation_of(programs[0]):
+        return set()
+    interpreters = {Path(name) for name in map(interpreter_of, programs) if os.path.isabs(name)}
+    interpreters.update(_base_interpreters(folder.parent))
+    return needed_by((*programs, *filter(_is_program, interpreters)))
+
+
+def needed_by(programs: Iterable[Path]) -> set[Path]:
+    """Return the installations of these programs, and of each symlink on the way to them."""
+    installations: dict[Path, tuple[Path, ...]] = {}
+    found: set[Path] = set()
+    for program in programs:
+        for step in _follow_links(program):
+            if not is_below(step, (*SYSTEM, "/etc/alternatives")):
+                if step.parent not in installations:
+                    installations[step.parent] = installation_of(step)
+                found.update(installations[step.parent] or [step])
+    return found
+
+
+def find_secrets(folder: Path) -> Iterator[Path]:
+    """Yield the files and folders in and beside a directory of programs that a sandbox must see empty."""
+    for place in (folder, folder.parent):
+        yield from (path for path in matching(place, _HIDDEN) if _is_data(path) or path.suffix == ".bash")
+        yield from matching(place, [f"{prefix}{CONDA_RECORDS}/" for prefix in _CONDA_ENVIRONMENTS])
+    if not is_below(folder, SYSTEM):
+        for path in filter(_is_data, matching(folder, ["*"])):
+            # With a umask of 077 all files are private, and the directory too.
+            if folder.stat().st_mode & stat.S_IROTH and not path.stat().st_mode & stat.S_IROTH:
+                yield path
+
+
+def interpreter_of(program: Path) -> str:
+    """Return the name or path of a script's interpreter; empty if the program is no readable script."""
+    try:
+        with program.open("rb") as file:
+            first = file.readline(512)
+    except OSError:
+        return ""
+    words = first[2:].decode(errors="replace").split() if first.startswith(b"#!") else []
+    if words and words[0].endswith("/env"):
+        words = [word for word in words[1:] if not word.startswith("-")]
+    return words[0] if words else ""
+
+
+def matching(folder: Path, patterns: Iterable[str]) -> Iterator[Path]:
+    """Yield the existing paths below a directory that match a glob. What can't be read counts as absent."""
+    for pattern in patterns:
+        with contextlib.suppress(OSError):
+            yield from sorted(filter(os.path.exists, folder.glob(pattern)))
+
+
+def _base_interpreters(prefix: Path) -> Iterator[Path]:
+    """Yield the Python that a virtual environment was made from. After `--copies`, no link leads there."""
+    for text in read_existing(prefix / "pyvenv.cfg"):
+        for folder in re.findall(r"(?m)^home *= *(/.*)$", text):
+            yield from matching(Path(folder), ["python3"])
+
+
+def _is_package(folder: Path) -> bool:
+    """Return whether a directory holds only installed packages: those of npm, or a virtual environment."""
+    is_environment = os.path.exists(folder / "pyvenv.cfg") and not os.path.exists(folder / ".git")
+    return (folder.name == "node_modules" or is_environment) and not holds_home(folder)
+
+
+def _is_program(path: Path) -> bool:
+    return not path.name.startswith(".") and os.path.isfile(path) and os.access(path, os.X_OK)
+
+
+def _is_data(path: Path) -> bool:
+    return os.path.isfile(path) and not _is_program(path)
+
+
+def _follow_links(path: Path) -> Iterator[Path]:
+    """Yield a path and each further one on the way to its file. All must exist for the first to resolve."""
+    for _ in range(_MAX_LINKS):
+        yield path
+        path = path.parent.resolve() / path.name
+        yield path
+        if not path.is_symlink():
+            return
+        path = Path(os.path.normpath(path.parent / path.readlink()))

@@ -1,0 +1,79 @@
+"""Collects package managers' settings, divided into what a sandbox gets and what stays with the worker."""
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from urllib.parse import unquote
+
+from codeconvoy.workers.isolation.toolchains.mirrors import Mirror
+
+_URL = re.compile(r"https?://(?:[^\s/]*@)?[^\s,|]+")
+_LOGIN = re.compile(r"(?<=://)[^\s/]*@")
+_LOCAL_PATH = re.compile(r"(?:\A|(?<=[\s,|]))(file://)?(/[^\s,|]+)")
+
+
+@dataclass(slots=True)
+class ToolSettings:
+    """The settings that were read so far. Readers copy known keys only, since any other may hold a secret."""
+
+    environment: Mapping[str, str] = field(repr=False)
+    """The worker's."""
+    variables: dict[str, str] = field(default_factory=dict)
+    files: dict[str, str] = field(default_factory=dict)
+    """Settings files without logins, by their path below the sandbox's home."""
+    paths: list[Path] = field(default_factory=list)
+    """Local package directories and certificate files that the settings name."""
+    mirrors: list[Mirror] = field(default_factory=list)
+    proxy: str = field(default="", repr=False)
+    """A proxy from a settings file, for use if the environment names none."""
+    no_proxy: str = ""
+    certificates: list[str] = field(default_factory=list)
+
+    @property
+    def home(self) -> Path:
+        """The home of the worker's user."""
+        return Path(self.environment.get("HOME") or os.path.expanduser("~"))
+
+    def locate(self, variable: str, default: str | Path) -> Path:
+        """Return the absolute path in a variable, or else a default below the home."""
+        named = self.environment.get(variable, "")
+        return Path(named) if os.path.isabs(named) else self.home / default
+
+    def add_sources(self, value: str, authorization: str = "") -> str:
+        """Record the mirrors and local directories in a setting, and return it without logins."""
+        self.mirrors += [Mirror.of(url, authorization) for url in _URL.findall(value)]
+        if os.path.isabs(value) and os.path.exists(value):  # its spaces separate nothing
+            self.paths.append(Path(value))
+        else:
+            self.paths += [
+                Path(unquote(path) if scheme else path) for scheme, path in _LOCAL_PATH.findall(value)
+            ]
+        return _LOGIN.sub("", value)
+
+    def add_certificates(self, name: str) -> None:
+        """Record a file of certificate authorities, if it exists."""
+        path = self.home / name.removeprefix("~/")
+        if name and os.path.isfile(path):
+            self.certificates.append(str(path))
+
+    def variables_with(self, prefix: str) -> dict[str, str]:
+        """Return the variables that begin with a prefix, named as in a settings file: `index-url`."""
+        return {
+            name[len(prefix) :].lower().replace("_", "-"): value
+            for name, value in self.environment.items()
+            if name.upper().startswith(prefix) and value
+        }
+
+
+def read_existing(*paths: str | Path) -> Iterator[str]:
+    """Yield the text of each of these files that the worker may read."""
+    for path in paths:
+        if os.path.isfile(path) and os.access(path, os.R_OK):
+            yield Path(path).read_text(encoding="utf-8-sig", errors="replace")
+
+
+def variable_name(name: str) -> str:
+    """Return the name of an index or a registry as uv and Cargo spell it in a variable."""
+    return re.sub(r"\W", "_", name).upper()

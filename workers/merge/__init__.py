@@ -1,0 +1,1 @@
+"""Merges files by lines and on syntax trees, and checks the results."""

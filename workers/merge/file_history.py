@@ -1,0 +1,170 @@
+"""Follows files and their lines through a sequence of changes, as `git log --follow` and `git blame` do."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from io import BytesIO
+from itertools import pairwise
+from typing import NamedTuple
+
+import pygit2
+from pygit2.enums import DiffOption
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.object_store import Tree, object_store
+
+_NO_CHANGE = -1
+
+
+class HistoryStep(NamedTuple):
+    """The files of one change."""
+
+    number: int
+    files: Sequence[Changed]
+
+
+class FileVersion(NamedTuple):
+    """A file as a change left it."""
+
+    path: str
+    entry: Entry | None
+    """The file's entry; None if it does not exist."""
+    change: int = _NO_CHANGE
+
+
+History = tuple[FileVersion, ...]
+"""The versions of one file, under all of its names. The first one is the file before all steps."""
+
+
+def trace_files(steps: Iterable[HistoryStep], contents: Mapping[str, bytes]) -> dict[str, History]:
+    """Return, for each path that the steps change, the history of the file that has had this path last."""
+    histories: dict[str, list[FileVersion]] = {}
+    for number, files in steps:
+        renames = find_renames(files, contents)
+        for path, before, _ in files:
+            known = histories.get(path)
+            if known is None or known[-1].path != path:  # the file of that name has moved away
+                histories[path] = [FileVersion(path, before)]
+        sources = set(renames.values())
+        for path, _, after in files:
+            if path not in sources:
+                histories[path] = histories[renames.get(path, path)]
+                histories[path].append(FileVersion(path, after, number))
+    return {path: tuple(versions) for path, versions in histories.items()}
+
+
+def find_renames(files: Sequence[Changed], contents: Mapping[str, bytes]) -> Mapping[str, str]:
+    """Return the former path of each new file that git takes for a renamed one."""
+    deleted = _without_submodules({path: old for path, old, new in files if old and not new})
+    created = _without_submodules({path: new for path, old, new in files if new and not old})
+    if not (deleted and created):
+        return {}
+    with object_store() as store:
+        for entry in (*deleted.values(), *created.values()):
+            store.add(contents[entry.blob])
+        return store.renames(store.tree(deleted), store.tree(created))
+
+
+def _without_submodules(files: Tree) -> Tree:
+    return {path: entry for path, entry in files.items() if entry.mode is not Mode.SUBMODULE}
+
+
+class _Hunk(NamedTuple):
+    """Lines that an edit replaces."""
+
+    start: int
+    """The number of the first old line, from 0; for an insertion, of the line after it."""
+    old: Sequence[bytes]
+    new: Sequence[bytes]
+
+
+class _Deletion(NamedTuple):
+    version: int
+    lines: Sequence[bytes]
+
+
+def find_lacking(texts: Sequence[bytes], edited: bytes, *, ignores_blank: bool = False) -> set[int]:
+    """Return the versions of a text whose work an edit of the last version takes back.
+
+    The edit takes back a version if it removes or rewrites one of its lines, or if it inserts lines at the
+    place of a deletion. A version that only moves or repeats lines has none of its own: it is taken back if
+    the edited text is as close to the version before it.
+
+    Args:
+        texts: all versions, the oldest first. The result holds indices of these.
+        edited: the edited text.
+        ignores_blank: leave blank lines out of the comparison.
+    """
+    writers, deletions = _blame(texts)
+    counts = bytes.strip if ignores_blank else bool
+    found: set[int] = set()
+    for start, old, new in _hunks(texts[-1], edited):
+        found |= {writers[start + index] for index, line in enumerate(old) if counts(line)}
+        for gap in deletions[start : start + len(old) + 1]:
+            for version, lines in gap:
+                deleted = set(filter(counts, lines))
+                if deleted and (len(new) > len(old) or deleted.intersection(new)):
+                    found.add(version)
+    return found.union(_find_rearranged(texts, edited, counts)) - {0}
+
+
+def _find_rearranged(
+    texts: Sequence[bytes], edited: bytes, counts: Callable[[bytes], object]
+) -> Iterator[int]:
+    """Yield the versions without a new line that the last text has, and the edited one lacks.
+
+    Blame misses these: if two lines were swapped, the diff that swaps them back may move the other one.
+    """
+    distance = partial(_distance, counts=counts)
+    for version, (before, after) in enumerate(pairwise(texts), 1):
+        if (
+            set(split_lines(after)) <= set(split_lines(before))
+            and distance(before, edited) <= distance(after, edited)
+            and distance(before, texts[-1]) > distance(after, texts[-1])
+        ):
+            yield version
+
+
+def only_repeats(merged: bytes, edited: bytes, last: bytes) -> bool:
+    """Return whether a merge into an edit of `last` adds no new line, and does not bring it closer to
+    `last`."""
+    has_same_lines = set(split_lines(merged)) == set(split_lines(edited))
+    return has_same_lines and _distance(last, merged) >= _distance(last, edited)
+
+
+def _distance(one: bytes, other: bytes, counts: Callable[[bytes], object] = bool) -> int:
+    """Return the number of lines that a diff removes and adds."""
+    return sum(bool(counts(line)) for _, old, new in _hunks(one, other) for line in (*old, *new))
+
+
+def _blame(texts: Sequence[bytes]) -> tuple[list[int], list[tuple[_Deletion, ...]]]:
+    """Return the version that wrote each line, and the deletions before each line and after the last."""
+    writers = [0] * len(split_lines(texts[0]))
+    deletions: list[tuple[_Deletion, ...]] = [()] * (len(writers) + 1)
+    for version, (before, after) in enumerate(pairwise(texts), 1):
+        for start, old, new in reversed(list(_hunks(before, after))):
+            gaps = slice(start, start + len(old) + 1)
+            writers[start : start + len(old)] = [version] * len(new)
+            if new:
+                first, *rest = deletions[gaps]
+                deletions[gaps] = [first, *[()] * (len(new) - 1), rest[-1] if rest else first]
+            else:
+                deletions[gaps] = [
+                    (*(one for gap in deletions[gaps] for one in gap), _Deletion(version, old))
+                ]
+    return writers, deletions
+
+
+def split_lines(text: bytes) -> list[bytes]:
+    """Return the lines as git counts them. The last one gets its newline, so that appending keeps it."""
+    return BytesIO(text if text.endswith(b"\n") or not text else text + b"\n").readlines()
+
+
+def _hunks(before: bytes, after: bytes) -> Iterator[_Hunk]:
+    old, new = split_lines(before), split_lines(after)
+    flags = DiffOption.FORCE_TEXT | DiffOption.INDENT_HEURISTIC
+    patch = pygit2.Patch.create_from(b"".join(old), b"".join(new), flag=flags, context_lines=0)
+    for hunk in patch.hunks:
+        # For a side without lines, git names the line before the hunk.
+        start, added = hunk.old_start - bool(hunk.old_lines), hunk.new_start - bool(hunk.new_lines)
+        yield _Hunk(start, old[start : start + hunk.old_lines], new[added : added + hunk.new_lines])

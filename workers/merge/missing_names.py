@@ -1,0 +1,42 @@
+"""Finds names that one side has removed from a program, and that only the other one uses.
+
+git merges both cleanly, such as an import that is dropped and a new call of what it imports. The result does
+not compile.
+"""
+
+import re
+
+from codeconvoy.workers.merge.code_names import read_names, read_uses
+from codeconvoy.workers.merge.names import MAX_BYTES
+from codeconvoy.workers.merge.sides import Sides
+
+_OWN = {"go": ("import_spec",), "java": ("import_declaration",)}
+"""Nodes with the names that only their file knows. All others can be in another file of the package."""
+_OUTERMOST = re.compile(r"(?:(?:type|use|macro|namespace) )?([\w$]+)(?:#.*)?")
+"""The label of what is no member of something."""
+_WORD = re.compile(r"[\w$]+")
+
+
+def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
+    """Return the names that the merged file uses, and that one side has removed with all their uses."""
+    if len(merged) > MAX_BYTES:
+        return ()
+    base, ours, theirs = (side or b"" for side in sides)
+    gone = _outermost(language, base) - _outermost(language, merged)
+    if not gone or not (gone := gone & read_uses(language, merged)):
+        return ()
+    labels = {name.label for name in read_names(language, merged)}
+    gone -= {word for label in labels if not label.startswith("export ") for word in _WORD.findall(label)}
+    return tuple(
+        sorted(
+            name
+            for removed, kept in ((ours, theirs), (theirs, ours))
+            for name in gone & (_outermost(language, kept) - read_uses(language, removed))
+        )
+    )
+
+
+def _outermost(language: str, content: bytes) -> set[str]:
+    """Return the names that can be used everywhere in a file, and in no other one without an import."""
+    names = read_names(language, content, _OWN.get(language, ()), is_deep=False)
+    return {found[1] for name in names if (found := _OUTERMOST.fullmatch(name.label))}

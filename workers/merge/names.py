@@ -1,0 +1,121 @@
+"""Finds names that a merge holds twice, since both sides added them: definitions, keys, headings.
+
+git merges two additions at different places cleanly. The second definition of a name then wins in silence.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from importlib import import_module
+from pathlib import PurePosixPath
+from types import MappingProxyType
+from typing import NamedTuple
+
+from codeconvoy.workers.merge.sides import Sides
+
+MAX_BYTES = 2 * 1024 * 1024
+"""Files above this are not read for names: up to a second for each of the four versions."""
+
+
+class Name(NamedTuple):
+    """A name that a file gives to something."""
+
+    scope: int
+    """A number for the block, object or document in which the name should be unique. It is unique within one
+    file."""
+    label: str
+    """The qualified name, such as `Box.size`, with what distinguishes legal duplicates, such as the
+    parameters of an overload."""
+    source: str = ""
+    """The source of an import, in a language in which the same import may be repeated."""
+
+
+Read = Callable[[bytes], Iterator[Name]]
+"""Finds the names in a file's content. Raises ValueError or RecursionError if it can't be read."""
+
+
+def doubled_names(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
+    """Return the names that both sides added to one scope. A double that one side has by itself is legal, and
+    so is another one of a name that was repeated before."""
+    read = _reader(path)
+    if read is None or len(merged) > MAX_BYTES:
+        return ()
+    doubles = _doubles(read, merged)
+    if not doubles:
+        return ()
+    before, one, other = (_doubles(read, content or b"") for content in sides)
+    return tuple(
+        label
+        for label, count in doubles.items()
+        if not before[label] and count > max(one[label], other[label])
+    )
+
+
+def names_in(path: str, content: bytes) -> frozenset[str]:
+    """Return the labels of all names; none of a format that is not known, or of a file that can't be read."""
+    read = _reader(path)
+    if read is None or len(content) > MAX_BYTES:
+        return frozenset()
+    return frozenset(name.label for name in _found(read, content))
+
+
+def format_of(path: str) -> str:
+    """Return the language or data format of a file; empty if it is unknown."""
+    return _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))[1]
+
+
+def compiled_language(path: str) -> str:
+    """Return the language of a program whose names a compiler looks up; empty for all others. Python has
+    ruff."""
+    module, name = _FORMATS.get(PurePosixPath(path).suffix.lower(), ("", ""))
+    return name if module == "code_names" and name != "python" else ""
+
+
+def _doubles(read: Read, content: bytes) -> Counter[str]:
+    """Return how often each name occurs again in its scope."""
+    counts: Counter[tuple[int, str]] = Counter()
+    for name, count in Counter(_found(read, content)).items():
+        counts[name.scope, name.label] += 1 if name.source else count
+    doubles: Counter[str] = Counter()
+    for (_, label), count in counts.items():
+        if count > 1:
+            doubles[label] += count - 1
+    return doubles
+
+
+def _found(read: Read, content: bytes) -> list[Name]:
+    try:
+        return list(read(content))
+    except (ValueError, RecursionError):
+        return []
+
+
+def _reader(path: str) -> Read | None:
+    """Return the reader for this kind of file. Its module and grammar are imported only now."""
+    suffix = PurePosixPath(path).suffix.lower()
+    if suffix not in _FORMATS:
+        return None
+    module, name = _FORMATS[suffix]
+    read = import_module(f"codeconvoy.workers.merge.{module}").read_names
+    return partial(read, name)
+
+
+def _by_suffix(*formats: tuple[str, str, str]) -> Mapping[str, tuple[str, str]]:
+    return MappingProxyType(
+        {suffix: (module, name) for module, name, suffixes in formats for suffix in suffixes.split()}
+    )
+
+
+_FORMATS = _by_suffix(
+    ("code_names", "python", ".py .pyi .pyw"),
+    ("code_names", "typescript", ".ts .mts .cts"),
+    ("code_names", "tsx", ".tsx .js .jsx .mjs .cjs"),
+    ("code_names", "go", ".go"),
+    ("code_names", "java", ".java"),
+    ("code_names", "rust", ".rs"),
+    ("data_names", "json", ".json .jsonc .json5 .ipynb .webmanifest"),
+    ("data_names", "yaml", ".yaml .yml"),
+    ("data_names", "toml", ".toml"),
+    ("markdown_names", "markdown", ".md .markdown .mdx"),
+)
+"""Module of this package and format that read a suffix."""

@@ -1,0 +1,46 @@
+"""Decides whether a change is still the one that was reviewed, after it was moved onto other changes."""
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import pygit2
+
+from codeconvoy.workers.merge.regions import BINARY_PROBE
+
+
+class Revision(NamedTuple):
+    """The content of a file before and after a change."""
+
+    before: bytes
+    after: bytes
+
+
+def has_same_lines(path: str, reviewed: Revision, merged: Revision) -> bool:
+    """Return whether two changes of a file remove the same lines, and add the same lines in one order.
+
+    Blank lines don't count, since a merge puts its own between two additions.
+    """
+    if reviewed.before == merged.before:  # no merge was needed, so the lines may not move either
+        return reviewed.after == merged.after
+    if any(b"\0" in text[:BINARY_PROBE] for text in (*reviewed, *merged)):
+        return False
+    old, new = (Revision(*(_significant(path, text) for text in one)) for one in (reviewed, merged))
+    (removed, added), (removed_now, added_now) = _changed_lines(old), _changed_lines(new)
+    # A diff may rotate a block that is next to a similar one, so the order is looked for in the file.
+    lines = iter(new.after.splitlines())
+    is_in_order = all(line in lines for line in added)
+    return is_in_order and (Counter(removed), Counter(added)) == (Counter(removed_now), Counter(added_now))
+
+
+def _significant(path: str, text: bytes) -> bytes:
+    """Return a text without blank lines, and without the commas that JSON needs wherever a member follows."""
+    comma = b"," if path.endswith(".json") else b""
+    return b"".join(line.removesuffix(comma) + b"\n" for line in text.splitlines() if line.strip())
+
+
+def _changed_lines(revision: Revision) -> tuple[Sequence[bytes], Sequence[bytes]]:
+    """Return the removed and the added lines."""
+    patch = pygit2.Patch.create_from(*revision, flag=pygit2.enums.DiffOption.FORCE_TEXT, context_lines=0)
+    lines = [(line.origin, line.raw_content[:-1]) for hunk in patch.hunks for line in hunk.lines]
+    return [text for sign, text in lines if sign == "-"], [text for sign, text in lines if sign == "+"]

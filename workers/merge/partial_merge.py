@@ -1,0 +1,72 @@
+"""git's merge of two sides of a file as far as it goes: what git can't merge becomes regions."""
+
+from codeconvoy.schemas.errors import AgentError
+from codeconvoy.workers.merge.regions import BINARY_PROBE, PartialMerge, Region, lines
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.text_merge import mark_text
+
+MAX_REGIONS = 20
+MAX_REGION_BYTES = 64 * 1024
+"""Limit on the total size of base and sides in the regions. Larger conflicts are not resolved hunk by
+hunk."""
+_OPEN, _BASE, _DIVIDER, _CLOSE = b"<<<<<<<", b"|||||||", b"=======", b">>>>>>>"
+_ENDED, _UNENDED = b" ", b"!"
+
+
+def partial_merge(sides: Sides) -> PartialMerge:
+    """git's merge of two sides, with the regions that it could not merge.
+
+    Raises:
+        AgentError: it is no work for regions: deletions, binary files, too many or too large regions.
+    """
+    if sides.ours is None or sides.theirs is None:
+        raise AgentError("one side deleted the file")
+    texts = (sides.base or b"", sides.ours, sides.theirs)
+    marked = mark_text(Sides(*map(_masked, texts)), "diff3")
+    if marked is None or any(b"\0" in text[:BINARY_PROBE] for text in texts):
+        raise AgentError("the file is binary")
+    around, regions = _split(marked.content)
+    if not regions:
+        raise AgentError("git merges these sides: there is no conflicting region")
+    if len(regions) > MAX_REGIONS:
+        raise AgentError(f"there are {len(regions)} conflicting regions, at most {MAX_REGIONS} are merged so")
+    size = sum(len(text) for region in regions for text in (region.base, *region.sides))
+    if size > MAX_REGION_BYTES:
+        reason = f"the conflicting regions hold {size} bytes, at most {MAX_REGION_BYTES} are merged so"
+        raise AgentError(reason)
+    return PartialMerge(around, regions, (sides.ours, sides.theirs))
+
+
+def _masked(content: bytes) -> bytes:
+    """Prefix each line so that none looks like a marker, and end each with a newline. The prefix records a
+    missing newline."""
+    return b"".join(
+        _ENDED + line if line.endswith(b"\n") else _UNENDED + line + b"\n" for line in lines(content)
+    )
+
+
+def _unmasked(masked: list[bytes]) -> bytes:
+    return b"".join(line[1:] if line.startswith(_ENDED) else line[1:-1] for line in masked)
+
+
+def _split(marked: bytes) -> tuple[tuple[bytes, ...], tuple[Region, ...]]:
+    """Return the texts around the regions of a masked merge, and the regions."""
+    sections: list[list[bytes]] = [[]]
+    for line in lines(marked):
+        if line.startswith((_ENDED, _UNENDED)):
+            sections[-1].append(line)
+        else:
+            assert line.startswith((_OPEN, _BASE, _DIVIDER, _CLOSE)), line
+            sections.append([])
+    regions: list[Region] = []
+    for start in range(0, len(sections) - 1, 4):
+        before, one, base, other, after = sections[start : start + 5]
+        # Common lines at the ends leave the region. `--zdiff3` does the same, but needs git 2.35.
+        while one and one[:1] == other[:1]:
+            before.append(one.pop(0))
+            del other[0]
+        while one and one[-1:] == other[-1:]:
+            after.insert(0, one.pop())
+            del other[-1]
+        regions.append(Region(len(regions) + 1, _unmasked(base), (_unmasked(one), _unmasked(other))))
+    return tuple(map(_unmasked, sections[::4])), tuple(regions)

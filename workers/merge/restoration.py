@@ -1,0 +1,323 @@
+"""Finds the work of others that an agent's edits would undo, and puts it back.
+
+An agent whose checkout is updated under it may write a file from memory, or restore a folder from a copy. So
+its edits are compared with the history of each file, never with what it has read. The changes that a file
+lacks are applied to it again, as by `git cherry-pick`: the result is that of a worktree and a merge. If that
+fails, or if the agent has evidently seen the change, the agent has to decide.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import NamedTuple
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.workspace.landing import Changed
+from codeconvoy.workers.merge.file_history import (
+    FileVersion,
+    History,
+    find_lacking,
+    find_renames,
+    only_repeats,
+)
+from codeconvoy.workers.merge.markers import OTHERS, YOURS, aside_of
+from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.standalone import mark_conflicts, merge_files
+from codeconvoy.workers.merge.text_merge import merge_text
+
+SEEN = "you have removed or moved this work, and it was put back"
+MARKED = "both sides changed the same lines, which are now between conflict markers"
+DELETED = "you have deleted the file, and it was put back"
+_WORD = re.compile(rb"[\w\x80-\xff]")
+_TWO_WORDS = re.compile(rb"\w\W+\w")
+
+
+class Undoing(NamedTuple):
+    """Work of others that one of the agent's files lacks."""
+
+    path: str
+    changes: Sequence[tuple[FileVersion, FileVersion]]
+    """The file before and after each change that it lacks."""
+    question: str = ""
+    """Why the agent has to decide; empty if the work was merged in."""
+
+
+@dataclass(slots=True)
+class Restoration:
+    """How an agent's files have to be changed, so that they undo nothing."""
+
+    files: dict[str, Entry | None] = field(default_factory=dict)
+    contents: dict[str, bytes] = field(default_factory=dict)
+    """The contents that merges have made, by blob id."""
+    undoings: list[Undoing] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class ConcurrentWork:
+    """The changes that have landed in the files of some edits while those were being made."""
+
+    histories: Mapping[str, History]
+    contents: Mapping[str, bytes]
+    """The contents of these histories and of the edits, by blob id."""
+    unions: frozenset[str] = frozenset()
+    """The paths with the attribute `merge=union`."""
+
+    def restore(self, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]) -> Restoration:
+        """Put back the protected changes that edits of the newest versions would undo."""
+        return _Restorer(self, edits, is_protected).restore() if self.histories else Restoration()
+
+
+class _Restorer:
+    def __init__(
+        self, work: ConcurrentWork, edits: Sequence[Changed], is_protected: Callable[[FileVersion], bool]
+    ) -> None:
+        self._work, self._is_protected = work, is_protected
+        self._edits = {edit.path: edit for edit in edits}
+        self._result = Restoration()
+
+    def restore(self) -> Restoration:
+        for history, made in self._edited_files():
+            if lacking := self._lacking(history, made):
+                question = self._put_back(history, made, lacking)
+                if question is not None:
+                    changes = [(history[index - 1], history[index]) for index in sorted(lacking)]
+                    self._result.undoings.append(Undoing(history[-1].path, changes, question))
+        self._make_room()
+        return self._result
+
+    def _edited_files(self) -> Iterator[tuple[History, FileVersion]]:
+        """Yield each file that others have changed, with what the agent has made of it."""
+        histories = self._work.histories
+        candidates = [one for one in self._edits.values() if one.path in histories or one.before is None]
+        renames = find_renames(candidates, self._work.contents)
+        sources = set(renames.values())
+        # New files come last: one that is an old name of another file is merged into that.
+        for path, _, after in sorted(candidates, key=lambda one: one.before is None):
+            if path not in sources and (history := histories.get(renames.get(path, path))):
+                yield history, FileVersion(path, after)
+
+    def _lacking(self, history: History, made: FileVersion, *, ignores_blank: bool = False) -> set[int]:
+        """Return the indices of the protected versions whose work the agent's version lacks."""
+        now, steps = history[-1], range(1, len(history))
+        if made.entry is None:
+            found = set(steps)
+        elif now.entry is None:
+            found = {steps[-1]}
+        else:
+            found = self._lacking_content(history, made.entry, ignores_blank=ignores_blank)
+            if made.entry.mode is not now.entry.mode:
+                found |= _last_change(history, lambda one: one.entry and one.entry.mode)
+            if made.path != now.path:
+                named = _last_change(history, lambda one: one.entry and one.path)
+                if self._is_copy(now) and not any(self._is_protected(history[index]) for index in named):
+                    return set()  # an ordinary new file, since the agent knows that the name is free
+                found |= named
+            found |= self._overwritten_rename(history, made)
+        return {index for index in found if self._is_protected(history[index])}
+
+    def _overwritten_rename(self, history: History, made: FileVersion) -> set[int]:
+        """Return the index of the rename to this path, if the agent seems to have written another file there.
+
+        No change has written the lines of a renamed file, so their loss would otherwise count as an edit.
+        """
+        named = _last_change(history, lambda one: one.entry and one.path)
+        if not named or made.path != history[-1].path or history[min(named) - 1].entry is None:
+            return set()
+        moved, now, mine = (self._worded_lines(one.entry) for one in (history[min(named)], history[-1], made))
+        return named if 2 * len(moved & now - mine) > len(moved & now) else set()
+
+    def _worded_lines(self, entry: Entry | None) -> set[bytes]:
+        """Return the lines that are more than brackets. A binary file or a link is one line."""
+        if not self._is_text(entry):
+            return {self._read(entry)}
+        return {line.strip() for line in self._read(entry).splitlines() if _WORD.search(line)}
+
+    def _is_copy(self, now: FileVersion) -> bool:
+        """Return whether a file is still there, although the agent has written it under another name."""
+        return now.path not in self._edits or self._edits[now.path].after is not None
+
+    def _lacking_content(self, history: History, made: Entry, *, ignores_blank: bool) -> set[int]:
+        indices = _with_content(history)
+        entries = [history[index].entry for index in indices]
+        if entries[-1] is not None and entries[-1].blob == made.blob:
+            return set()
+        if all(map(self._is_text, (*entries, made))):
+            texts = [self._read(entry) for entry in entries]
+            found = find_lacking(texts, self._read(made), ignores_blank=ignores_blank)
+        else:
+            blobs = [entry and entry.blob for entry in entries]
+            found = {index for index in range(1, len(blobs)) if blobs[index] != blobs[index - 1]}
+        return {indices[index] for index in found}
+
+    def _put_back(self, history: History, made: FileVersion, lacking: set[int]) -> str | None:
+        """Restore one file. Return the question for the agent, if any, or None if nothing was lacking."""
+        now, before, files = history[-1], history[min(lacking) - 1], self._result.files
+        if made.entry is None:
+            files[now.path] = now.entry
+            return DELETED if before.entry is not None else self._doubt(history, lacking)
+        if now.entry is None:
+            if all(made.entry != version.entry for version in history):
+                return self._set_aside(made, now, "others have deleted the file")
+            files[made.path] = None
+            return self._doubt(history, lacking)
+        if lacking & self._overwritten_rename(history, made):
+            return self._set_aside(made, now, "others have given this name to another file")
+        path = self._path_for(history, made, lacking)
+        if path is None:
+            return self._set_aside(made, now, "others have created or renamed the file")
+        merged = self._merge(history, made.entry, lacking, path)
+        if merged is None and not self._lacking(history, made, ignores_blank=True):
+            return None
+        if (path, merged) == (made.path, made.entry):  # equal lines have misled the diff
+            return None
+        question = self._doubt(history, lacking)
+        if merged is None:
+            if not all(map(self._is_text, (before.entry, now.entry, made.entry))):
+                return self._set_aside(made, now, "the file is binary, or a link")
+            base, mine, others = map(self._read, (before.entry, made.entry, now.entry))
+            marked = mark_conflicts(base, mine, others, (YOURS, OTHERS))
+            merged, question = self._keep(marked, self._mode_for(history, made.entry, lacking)), MARKED
+        if path != made.path and path in self._edits and self._is_copy(now):
+            merged = self._join(now.entry, merged, files.get(path, self._edits[path].after), path)
+            if merged is None:
+                return self._set_aside(made, now, "others have renamed the file")
+        files.update({made.path: None} | {path: merged})
+        return question
+
+    def _path_for(self, history: History, made: FileVersion, lacking: set[int]) -> str | None:
+        """Return the path of the restored file; None if the agent has to choose it."""
+        now = history[-1]
+        if made.path == now.path or not lacking & _last_change(history, lambda one: one.entry and one.path):
+            return made.path
+        old = next((one for one in reversed(history) if one.path == made.path and one.entry), None)
+        if old is None:
+            return None
+        # Under an old name it may also have written another file, such as one that forwards to the new name.
+        pair = (Changed("old", old.entry, None), Changed("new", None, made.entry))
+        return now.path if find_renames(pair, self._work.contents) else None
+
+    def _mode_for(self, history: History, made: Entry, lacking: set[int]) -> Mode:
+        now = history[-1].entry
+        has_changed = lacking & _last_change(history, lambda one: one.entry and one.entry.mode)
+        return now.mode if now is not None and has_changed else made.mode
+
+    def _merge(self, history: History, made: Entry, lacking: set[int], path: str) -> Entry | None:
+        """Apply the lacking changes to the agent's version; None if they conflict with it."""
+        mode, now = self._mode_for(history, made, lacking), history[-1].entry
+        # The first lacking change may rewrite the lines of an earlier one, which the agent lacks too.
+        for start in dict.fromkeys((min(lacking), 1)):
+            content = self._cherry_pick(history, start, made, path)
+            if content is not None:
+                edited = self._read(made)
+                merged = self._keep(
+                    edited if only_repeats(content, edited, self._read(now)) else content, mode
+                )
+                keeps_kind = (mode is Mode.SYMLINK) == (made.mode is Mode.SYMLINK)
+                return merged if keeps_kind or merged == now else None
+        return None
+
+    def _cherry_pick(self, history: History, start: int, made: Entry, path: str) -> bytes | None:
+        content: bytes | None = self._read(made)
+        indices = _with_content(history)
+        for earlier, index in pairwise(indices):
+            if content is not None and index >= start and self._is_protected(history[index]):
+                base, after = history[earlier].entry, history[index].entry
+                is_text = all(map(self._is_text, (base, after, made)))
+                sides = Sides(self._read(base) if base else None, self._read(after), content)
+                content = self._merge_sides(sides, path, is_text=is_text)
+        return content
+
+    def _merge_sides(self, sides: Sides, path: str, *, is_text: bool) -> bytes | None:
+        base, ours, theirs = sides.base, sides.ours or b"", sides.theirs or b""
+        if base in (ours, theirs) or ours == theirs:
+            return theirs if base == ours else ours
+        if not is_text:
+            return None
+        if path in self._work.unions:
+            return merge_text(sides, "union")
+        merged = merge_files(base, ours, theirs, path)
+        return None if merged.refusal else merged.content
+
+    def _join(self, base: Entry, one: Entry, other: Entry | None, path: str) -> Entry | None:
+        """Merge what the agent has written under two names of one file."""
+        sides = Sides(*map(self._read, (base, one, other)))
+        content = self._merge_sides(sides, path, is_text=all(map(self._is_text, (base, one, other))))
+        return None if content is None else self._keep(content, one.mode)
+
+    def _doubt(self, history: History, lacking: set[int]) -> str:
+        """Return a question if the agent seems to have acted on purpose, so that a merge would thwart it."""
+        written = {
+            line
+            for edit in self._edits.values()
+            if edit.after and edit.after.blob in self._work.contents
+            for line in self._telling_lines(edit.after)
+        }
+        for index in lacking:
+            before, version = history[index - 1], history[index]
+            earlier = history[_with_content(history[:index])[-1]]
+            added = self._telling_lines(version.entry) - self._telling_lines(earlier.entry)
+            # Nobody writes from memory the lines of a change that they have never seen.
+            if added and 2 * len(added & written) >= len(added):
+                return SEEN
+            # The change has reverted the agent's own work, which it may have been asked to do again.
+            if index > 1 and not self._is_protected(before) and version.entry == history[index - 2].entry:
+                return SEEN
+        return ""
+
+    def _telling_lines(self, entry: Entry | None) -> set[bytes]:
+        """Return the lines that two authors are unlikely to write alike."""
+        lines = self._read(entry).splitlines() if self._is_text(entry) else ()
+        return {line.strip() for line in lines if _TWO_WORDS.search(line)}
+
+    def _set_aside(self, made: FileVersion, now: FileVersion, reason: str) -> str:
+        """Restore the others' version of a file, with the agent's beside it. Return the question."""
+        files, aside = self._result.files, aside_of(made.path)
+        files.update({made.path: None, aside: made.entry})
+        if made.path == now.path or not self._is_copy(now):
+            files[now.path] = now.entry
+        return f"{reason}, so your version is now {aside}"
+
+    def _make_room(self) -> None:
+        """Set aside the agent's files that are in the way of a restored file, or of its folder."""
+        files = self._result.files
+        for index, undoing in enumerate(self._result.undoings):
+            restored = undoing.path
+            for path, _, after in self._edits.values() if files.get(restored) else ():
+                is_below, entry = path.startswith(f"{restored}/"), files.get(path, after)
+                if entry is not None and (is_below or restored.startswith(f"{path}/")):
+                    aside = aside_of(path, restored if is_below else "")
+                    files.update({path: None, aside: entry})
+                    question = f"one side made a directory of a file, so your version is now {aside}"
+                    self._result.undoings[index] = undoing._replace(question=question)
+
+    def _read(self, entry: Entry | None) -> bytes:
+        if entry is None or entry.mode is Mode.SUBMODULE:
+            return b""
+        made = self._result.contents
+        return made[entry.blob] if entry.blob in made else self._work.contents[entry.blob]
+
+    def _keep(self, content: bytes, mode: Mode) -> Entry:
+        blob = blob_id(content)
+        self._result.contents[blob] = content
+        return Entry(blob=blob, mode=mode)
+
+    def _is_text(self, entry: Entry | None) -> bool:
+        """Return whether a version can be merged by lines. An absent file counts as an empty text."""
+        has_lines = entry is None or entry.mode in (Mode.FILE, Mode.EXECUTABLE)
+        return has_lines and b"\0" not in self._read(entry)[:BINARY_PROBE]
+
+
+def _with_content(history: History) -> list[int]:
+    """Return the indices of the first version and of those that exist: a deletion in between is a rewrite."""
+    return [index for index, version in enumerate(history) if not index or version.entry is not None]
+
+
+def _last_change(history: History, aspect: Callable[[FileVersion], object]) -> set[int]:
+    """Return the index of the last version that has changed an aspect of a file, if there is one."""
+    changed = [
+        index for index in range(1, len(history)) if aspect(history[index]) != aspect(history[index - 1])
+    ]
+    return set(changed[-1:])

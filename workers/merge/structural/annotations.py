@@ -1,0 +1,56 @@
+"""Reads what is attached to a declaration: decorators, attributes, annotations and struct tags."""
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from tree_sitter import Node
+
+from codeconvoy.workers.merge.structural.classify import core, field
+from codeconvoy.workers.merge.structural.languages import Syntax
+
+_TYPES = frozenset({"decorator", "attribute_item", "annotation", "marker_annotation"})
+_PARTS = re.compile(rb"(?:@|#\[)\s*([\w.:$]*)\s*[(=]?(.*?)\)?\]?", re.DOTALL)
+_TAG = re.compile(rb'(\w+):"([^"]*)"')
+_INERT = re.compile(
+    rb"""(?:functools\.|typing\.|abc\.|contextlib\.|dataclasses\.)?
+        (?:property|cached_property|staticmethod|classmethod|abstractmethod|override|final|cache|lru_cache
+        |wraps|dataclass|(?:async)?contextmanager)
+    | (?:pytest\.)?mark\.\w+ | (?:unittest\.)?(?:skip\w*|(?:mock\.)?patch(?:\.\w+)?) | given | settings
+    | (?:\w+::)?test | cfg | derive | inline | must_use | allow | expect | doc | should_panic | ignore
+    | Test | ParameterizedTest | ValueSource | Override | Deprecated | SuppressWarnings | Nullable | NonNull
+    """,
+    re.VERBOSE,
+)
+
+
+class Annotation(NamedTuple):
+    """Such as `app.get` and `"/up"`, or `json` and `"email"`."""
+
+    name: bytes
+    arguments: bytes
+
+    @property
+    def is_inert(self) -> bool:
+        """Whether it is known to concern only its own declaration. Any other may register it somewhere."""
+        return bool(_INERT.fullmatch(self.name))
+
+
+def annotations_of(syntax: Syntax, node: Node) -> Iterator[Annotation]:
+    """Yield the annotations of a declaration."""
+    for name, value in _TAG.findall(field(node, "tag").replace(b'\\"', b'"')):
+        parts = value.split(b",")
+        yield Annotation(name, b'"%s"' % parts[name == b"protobuf" and len(parts) > 1])
+    for one in _attached(syntax, node):
+        if one.type in _TYPES and (found := _PARTS.fullmatch(one.text or b"")):
+            yield Annotation(found[1], found[2].strip())
+
+
+def _attached(syntax: Syntax, node: Node) -> Iterator[Node]:
+    before = node.prev_named_sibling
+    while before is not None and (before.type in syntax.attributes or before.type.endswith("comment")):
+        yield before
+        before = before.prev_named_sibling
+    for owner in {node, core(syntax, node)}:
+        for child in owner.named_children:
+            yield from child.named_children if child.type == "modifiers" else (child,)

@@ -1,0 +1,204 @@
+"""Gives each item its kind, name and rank, from the table of its language and from its position."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import takewhile
+
+from tree_sitter import Node
+
+from codeconvoy.workers.merge.structural.items import Item, ItemKind
+from codeconvoy.workers.merge.structural.languages import Syntax
+
+_ORDERED_CLASS = re.compile(rb"dataclass|NamedTuple|Struct\b|@(?:attrs?\.|define|frozen)")
+_DEPENDENCIES = re.compile(rb"dependenc|require|^(?:deps|extras|features|members|workspaces)$", re.IGNORECASE)
+_PACKAGE_TABLES = re.compile(
+    rb"(?i)(?:^|\.)(?:(?:dev|peer|optional|build)-?)?(?:dependencies|dependency-groups|require(?:-dev)?)$"
+)
+_PACKAGE_LISTS = (b"requires", b"deps", b"members", b"workspaces")
+_PACKAGE = re.compile(rb"""(?:- +)?["']?(@?\w[\w./-]*+)(?!:)""")
+_TEST = re.compile(rb"""(?:it|test|describe)(?:\.\w+)?\(\s*(["'`]).*?\1""")
+_OWN_ATTRIBUTE = re.compile(rb"(?:self|this)\.#?\w+")
+_RANKS = {"future_import_statement": -2, "table": 1, "table_array_element": 1, "enum_body_declarations": 1}
+_NAME_FIELDS = ("alias", "name", "key", "left", "pattern", "field")
+
+
+def classify(syntax: Syntax, parent: Node, items: Sequence[Item]) -> None:
+    """Fill in `kind`, `name` and `rank` of the items of a node."""
+    default = _default_kind(syntax, parent)
+    assigned = _assigned_kind(syntax, parent) if default is ItemKind.STATEMENT else default
+    for item in items:
+        if item.node is None:
+            continue
+        node = core(syntax, item.node)
+        if default is ItemKind.PART and node.type not in ("jsx_attribute", "decorator"):
+            item.name = item.type.encode() if item.type in syntax.lists else b""
+            continue
+        item.kind = syntax.members.get(node.type, default)
+        if item.kind is ItemKind.STATEMENT:
+            item.kind = _statement_kind(syntax, item, node, assigned)
+        elif item.kind is ItemKind.POSITIONAL:
+            item.kind = _argument_kind(item, node, parent)
+        elif node.type == "const_spec" and (b"iota" in item.words or not field(node, "value")):
+            item.kind = ItemKind.PARAMETER
+        item.name = _data_name(item, node) if syntax.is_data else _name(syntax, item, node)
+        item.rank = _rank(item)
+
+
+def core(syntax: Syntax, node: Node) -> Node:
+    """Return what a node declares or does, without decorators, `export` or a semicolon."""
+    while node.type in syntax.wrappers and (
+        inner := [one for one in node.named_children if not one.is_extra]
+    ):
+        node = inner[-1]
+    return node
+
+
+def field(node: Node, *names: str) -> bytes:
+    """Return the text of the first of these fields that a node has."""
+    child = next(filter(None, map(node.child_by_field_name, names)), None)
+    return (child.text or b"") if child else b""
+
+
+def ancestors(node: Node) -> Iterator[Node]:
+    """Yield the nodes around a node, the innermost first."""
+    while node.parent is not None:
+        yield (node := node.parent)
+
+
+def class_header(body: Node) -> bytes:
+    """Return the decorators and base classes of the Python class that has this body."""
+    owner = body.parent
+    if owner is None or owner.type != "class_definition" or owner.parent is None:
+        return b""
+    decorators = [one.text or b"" for one in owner.parent.children if one.type == "decorator"]
+    return b" ".join((*decorators, field(owner, "superclasses")))
+
+
+def target(node: Node) -> bytes:
+    """Return the name that a node defines or assigns, or else its first part."""
+    return field(node, *_NAME_FIELDS) or (node.named_children or [node])[0].text or b""
+
+
+def values_of(syntax: Syntax, item: Item) -> list[Node]:
+    """Return the values that an item gives to its names. Only Go declares several in one item."""
+    found, pending = [], [core(syntax, item.node)] if item.node else []
+    while pending:
+        node = pending.pop()
+        if node.type in ("const_declaration", "var_spec_list"):
+            pending += node.named_children
+        elif value := next(
+            filter(None, map(node.child_by_field_name, ("value", "right", "arguments"))), None
+        ):
+            found.append(value)
+        elif node.type in ("pair", "jsx_attribute"):
+            found += [one for one in node.named_children[1:] if not one.is_extra]
+    return [_unwrapped(value) for value in found]
+
+
+def is_dependency(syntax: Syntax, item: Item) -> bool:
+    """Return whether an item of a data file is a package's dependency, or a whole list of them."""
+    if not syntax.is_data or item.kind is not ItemKind.ENTRY or item.node is None:
+        return False
+    around = (item.node, *ancestors(item.node))
+    if item.type.endswith(("pair", "table")):  # the keys of a list's member are options
+        keys = _keys(takewhile(lambda one: not one.type.endswith(("array", "sequence")), around))
+    elif (keys := _keys(around)) and keys[0] in _PACKAGE_LISTS:
+        return True
+    return any(map(_PACKAGE_TABLES.search, keys[:2]))
+
+
+def _keys(nodes: Iterable[Node]) -> list[bytes]:
+    return [_key(one) for one in nodes if one.type.endswith("pair") or one.type == "table"]
+
+
+def _unwrapped(value: Node) -> Node:
+    while value.type in ("expression_list", "literal_element") and value.named_child_count == 1:
+        value = value.named_children[0]
+    return value
+
+
+def _default_kind(syntax: Syntax, parent: Node) -> ItemKind:
+    kind = syntax.lists.get(parent.type) or syntax.comma_lists.get(parent.type, ItemKind.PART)
+    if syntax.is_data and kind is ItemKind.ELEMENT:
+        return ItemKind.ENTRY if any(map(_DEPENDENCIES.search, _keys(ancestors(parent))[:2])) else kind
+    if parent.parent and parent.type in ("list", "tuple"):
+        return {b"__all__": ItemKind.IMPORT, b"__slots__": ItemKind.FIELD}.get(
+            field(parent.parent, "left"), kind
+        )
+    return kind
+
+
+def _assigned_kind(syntax: Syntax, block: Node) -> ItemKind:
+    """Return the kind of an assignment to a plain name in a block."""
+    if _ORDERED_CLASS.search(class_header(block)):
+        return ItemKind.PARAMETER
+    is_local = any(one.type in syntax.functions for one in ancestors(block))
+    return ItemKind.STATEMENT if is_local else ItemKind.FIELD
+
+
+def _statement_kind(syntax: Syntax, item: Item, node: Node, assigned: ItemKind) -> ItemKind:
+    if item.node and field(item.node, "source"):
+        return ItemKind.IMPORT
+    if node.type == "string" and syntax.is_indented:
+        return ItemKind.PROSE
+    if _TEST.match(item.text) and not syntax.is_indented:
+        return ItemKind.DEFINITION
+    is_update = field(node, "operator") not in (b"", b"=") or node.type.startswith(("update", "inc", "dec"))
+    if node.type not in syntax.assignments or is_update:
+        return ItemKind.STATEMENT
+    if _OWN_ATTRIBUTE.fullmatch(target(node)):
+        return ItemKind.FIELD
+    if item.text.endswith(b"auto()"):
+        return ItemKind.PARAMETER
+    return assigned if re.fullmatch(rb"[\w$]+", target(node)) else ItemKind.STATEMENT
+
+
+def _argument_kind(item: Item, node: Node, parent: Node) -> ItemKind:
+    if parent.type.endswith("parameters") and (field(node, "value") or item.text.startswith(b"**")):
+        return ItemKind.PARAMETER
+    # A tuple or a Go literal with one value on each line is a table rather than a record.
+    return (
+        ItemKind.ELEMENT
+        if parent.type in ("tuple", "literal_value") and b"\n" in item.gap
+        else ItemKind.POSITIONAL
+    )
+
+
+def _name(syntax: Syntax, item: Item, node: Node) -> bytes:
+    match item.kind:
+        case ItemKind.IMPORT:
+            return field(item.node or node, "module_name", "source").strip(b"'\"")
+        case ItemKind.DEFINITION if test := _TEST.match(item.text):
+            return test[0]
+        case ItemKind.DEFINITION:
+            owner = field(node, "receiver", "trait").split()[-1:]
+            return b" ".join((*owner, field(node, "name", "type")))
+        case ItemKind.FIELD if node.type in syntax.lists:
+            return b""
+        case ItemKind.FIELD | ItemKind.KEYWORD | ItemKind.PARAMETER:
+            return (item.text if node.type == "string" else target(node)).strip(b"'\"")
+        case ItemKind.ELEMENT if re.search("case|match_arm|switch_", node.type):
+            return b"default" if item.text.startswith(b"default") else target(node)
+        case _:
+            return item.type.encode() if item.kind is ItemKind.PART else b""
+
+
+def _data_name(item: Item, node: Node) -> bytes:
+    if node.type.endswith("pair") or node.type == "table":
+        return _key(node)
+    package = _PACKAGE.match(item.text) if item.kind is ItemKind.ENTRY else None
+    return re.sub(rb"[_.]", b"-", package[1].lower()) if package else b""
+
+
+def _key(node: Node) -> bytes:
+    return target(node).strip(b"'\"")
+
+
+def _rank(item: Item) -> int:
+    if item.kind is ItemKind.PROSE:
+        return -3
+    if item.kind in (ItemKind.PARAMETER, ItemKind.POSITIONAL, ItemKind.KEYWORD) and item.text.startswith(
+        (b"*", b"..")
+    ):
+        return 2 if item.text.startswith(b"**") else 1
+    return _RANKS.get(item.type, -1 if item.kind in (ItemKind.IMPORT, ItemKind.POSITIONAL) else 0)

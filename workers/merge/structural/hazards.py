@@ -1,0 +1,159 @@
+"""Finds edits that fit together as text, but change each other's meaning. Each check raises `Unmergeable`."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from tree_sitter import Node
+
+from codeconvoy.workers.merge.structural.classify import ancestors, field, target
+from codeconvoy.workers.merge.structural.items import (
+    OURS,
+    THEIRS,
+    Item,
+    ItemKind,
+    ItemList,
+    Slot,
+    Unmergeable,
+    count_words,
+)
+from codeconvoy.workers.merge.structural.languages import Syntax
+from codeconvoy.workers.merge.structural.matching import similarity
+
+_EXIT = re.compile(r"(?:return|break|continue|goto)_(?:statement|expression)")
+_RAISES = ("raise_statement", "throw_statement")
+_MEMBER = re.compile(rb"\b(?:def |fn |self\.|this\.)(\w+)")
+
+
+def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item]) -> None:
+    """Refuse two insertions at one place if one of them skips the other, or assigns what the other uses."""
+    shared = {item.content for item in ours} & {item.content for item in theirs}
+    runs = [
+        [
+            item
+            for item in run
+            if item.kind in (ItemKind.STATEMENT, ItemKind.FIELD) and item.content not in shared
+        ]
+        for run in (ours, theirs)
+    ]
+    for one, other in (runs, runs[::-1]) if all(runs) else ():
+        nodes = list(_walk(syntax, (item.node for item in one)))
+        raises = any(item.type in _RAISES for item in one)
+        if raises or any(_EXIT.fullmatch(node.type) for node in nodes):
+            raise Unmergeable(f"one side adds an exit that could skip {other[0]}")
+        used = {node.text for node in _walk(syntax, (item.node for item in other)) if not _is_label(node)}
+        if names := _assignments(syntax, nodes).keys() & used:
+            raise Unmergeable(f"both sides add code that depends on {_shown(min(names))}")
+
+
+def check_variables(syntax: Syntax, functions: Sequence[Node]) -> None:
+    """Refuse a function in which both sides introduce one variable with different values."""
+    base, ours, theirs = (_assignments(syntax, _walk(syntax, node.children)) for node in functions)
+    for name in sorted((ours.keys() & theirs.keys()) - base.keys()):
+        if ours[name] != theirs[name]:
+            raise Unmergeable(f"both sides add the variable {_shown(name)}")
+
+
+def check_callers(parents: Sequence[Node], versions: Sequence[ItemList], slots: Sequence[Slot]) -> None:
+    """Refuse to shift a new parameter that its side passes by position in this file."""
+    kinds = (ItemKind.PARAMETER, ItemKind.POSITIONAL)
+    merged = [slot for slot in slots if slot.item.kind in kinds]
+    for side in (OURS, THEIRS):
+        own = [item for item in versions[side].items if item.kind in kinds]
+        for position, slot in enumerate(merged):
+            item = slot[side]
+            if not slot.base and item and item.kind is ItemKind.PARAMETER and own.index(item) != position:
+                before = own.index(item) - (own[0].text in (b"self", b"cls"))
+                if any(count > before for count in _argument_counts(parents[side])):
+                    raise Unmergeable(f"a call passes {item} by a position that the merge would change")
+                break
+
+
+def check_not_wrapped(base: Item, side: Item) -> None:
+    """Refuse a node that a side has put into a new one of its type, as `f(a)` into `g(f(a))`."""
+    pending = list(side.node.named_children) if side.node else []
+    while pending:
+        node = pending.pop()
+        if 2 * (node.end_byte - node.start_byte) < len(base.text):
+            continue
+        pending += node.named_children
+        text = node.text or b""
+        # What the base contains already begins with another line.
+        is_old = text.partition(b"\n")[0] in base.text[1:] or (text != base.text and text in base.text)
+        if (
+            node.type == base.type
+            and not is_old
+            and similarity(base.words, count_words(text)) > similarity(base.words, side.words)
+        ):
+            raise Unmergeable(f"one side wraps {base}, and the other changes it")
+
+
+def check_members(sources: Sequence[bytes], merged: bytes) -> None:
+    """Refuse a use of a method or attribute that one side has removed or renamed. Linters don't see those."""
+    used = set(_MEMBER.findall(sources[0])) & set(re.findall(rb"\b(?:self|this)\.(\w+)", merged))
+    for side in sources[1:]:
+        if gone := used - count_words(side).keys():
+            raise Unmergeable(f"one side removes {_shown(min(gone))}, and the other uses it")
+
+
+def _walk(syntax: Syntax, roots: Iterable[Node | None]) -> Iterator[Node]:
+    """Yield the nodes that run with these, which excludes the bodies of inner functions."""
+    pending = list(filter(None, roots))
+    while pending:
+        yield (node := pending.pop())
+        if node.type not in syntax.functions:
+            pending += node.named_children
+
+
+def _is_label(node: Node) -> bool:
+    """Return whether a node is the name of an attribute or a keyword, and so no variable."""
+    previous, parent = node.prev_sibling, node.parent
+    return previous.type == "." if previous else bool(parent and parent.type == "keyword_argument")
+
+
+def _assignments(syntax: Syntax, nodes: Iterable[Node]) -> dict[bytes, set[bytes | None]]:
+    """Return the assignments among some nodes, by the variable that they set."""
+    found: dict[bytes, set[bytes | None]] = {}
+    for node in nodes:
+        if node.type in syntax.assignments and not _prepares_error(node):
+            names = target(node)
+            if names.startswith((b"(", b"[", b"{")):
+                names = names[1:-1]
+            for name in {name.strip() for name in names.split(b",")} - {b"", b"_"}:
+                found.setdefault(name, set()).add(node.text)
+    return found
+
+
+def _prepares_error(assignment: Node) -> bool:
+    """Return whether the next statement raises the assigned value, as in `message = …; raise
+    Error(message)`."""
+    following = assignment.parent.next_named_sibling if assignment.parent else None
+    return (
+        following is not None
+        and following.type in _RAISES
+        and target(assignment) in count_words(following.text or b"")
+    )
+
+
+def _argument_counts(parameters: Node) -> Iterator[int]:
+    """Yield the number of positional arguments of each call to the owner of some parameters."""
+    around = [parameters, *ancestors(parameters)]
+    names = (field(node, "name") for node in around)
+    name = next((name for name in names if name not in (b"", b"__init__", b"constructor")), b"")
+    root = around[-1]
+    for call in re.finditer(rb"\b%s\(" % re.escape(name), root.text or b"") if name else ():
+        end = root.start_byte + call.end()
+        node = root.named_descendant_for_byte_range(end - 1, end)
+        if (
+            node
+            and node.type.startswith("argument")
+            and node.parent
+            and node.parent.type != "class_definition"
+        ):
+            yield sum(
+                one.type not in ("keyword_argument", "dictionary_splat", "comment")
+                for one in node.named_children
+            )
+
+
+def _shown(name: bytes) -> str:
+    return repr(name[:60].decode(errors="replace"))

@@ -1,0 +1,166 @@
+"""Merges docstrings, comments, documentation and changelogs by lines and sentences."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import pairwise
+
+from codeconvoy.schemas.merge_rules import MergeRule
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.structural.claims import check_claims
+from codeconvoy.workers.merge.structural.items import (
+    OURS,
+    THEIRS,
+    Item,
+    ItemKind,
+    ItemList,
+    Slot,
+    Unmergeable,
+    pick,
+)
+from codeconvoy.workers.merge.structural.layout import ListWriter
+from codeconvoy.workers.merge.structural.matching import match
+from codeconvoy.workers.merge.structural.sequences import combine
+from codeconvoy.workers.merge.structural.syntax import MAX_ITEMS
+from codeconvoy.workers.merge.text_merge import merge_text
+
+_UNIT = re.compile(
+    rb"""
+      (?P<fence>`{3,}+|~{3,}+) (?s:.*?) (?:(?P=fence)|\Z)  # code is never interleaved
+    | \A---\r?\n (?s:.*?) \n---                             # nor is front matter
+    | >>>[^\r\n]* (?:\r?\n[ \t]*\S[^\r\n]*)*                # or a doctest
+    | (?P<hashes>\#{1,6})[ ][^\r\n]*
+    | (?<![^\n \t])\w[^\r\n]{0,200}+\r?\n[ \t]* (?P<underline>[=~^-])(?P=underline){2,}(?![^\r\n])
+    | (?:[-*+|/\#]|\d+\.)[^\r\n]*                           # a bullet, a row or a comment
+    | \S[^\r\n]*? (?:(?<=[a-z)`][.!?])(?=[ ]+[A-Z])|(?![^\r\n]))
+    """,
+    re.VERBOSE,
+)
+_DOCTEST = re.compile(rb">>> .*")
+_QUOTED = re.compile(rb"([rRuU]?(\"{3}|'{3}))(.*)\2", re.DOTALL)
+_RELEASE = re.compile(rb"\d\.\d|unreleased", re.IGNORECASE)
+_SENTENCE_WORDS = 6
+"""Shorter lines, such as `.. versionadded:: 2.1`, may be repeated."""
+_SAME_LINE = -1_000
+"""The rank of a sentence that continues a line. Lines rank by their indentation, and headings above 0."""
+
+
+def merge_prose(texts: Sequence[bytes], line_break: bytes) -> bytes:
+    """Merge base, ours and theirs. `line_break` includes the indentation of the first line.
+
+    Raises:
+        Unmergeable: both sides change one sentence.
+    """
+    versions = [_split(text, line_break) for text in texts]
+    return _write(versions, _combine(versions), line_break)
+
+
+def prose_rules(texts: Sequence[bytes]) -> set[MergeRule]:
+    """Return the rules that a merge of prose needs. The doctests of one text are one program."""
+    base, ours, theirs = (_DOCTEST.findall(text) for text in texts)
+    has_code = len({tuple(base), tuple(ours), tuple(theirs)}) == len(texts)
+    return {MergeRule.PROSE, MergeRule.STATEMENTS} if has_code else {MergeRule.PROSE}
+
+
+def merge_docstring(texts: Sequence[bytes], line_break: bytes) -> bytes:
+    """Merge the text between triple quotes, like `merge_prose`."""
+    found = [quoted for text in texts if (quoted := _QUOTED.fullmatch(text))]
+    opening = pick(*(quoted[1] for quoted in found)) if len(found) == len(texts) else None
+    if opening is None:
+        raise Unmergeable("both sides change one string")
+    return opening + merge_prose([quoted[3] for quoted in found], line_break) + opening[-3:]
+
+
+def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
+    """Merge like `merge_prose`, but only if each new entry stays in the release that its author chose."""
+    versions = [_split(text, line_break) for text in texts]
+    base, ours, theirs = ({item.name for item in one.items if _is_release(item)} for one in versions)
+    if ours - base - theirs and theirs - base - ours:
+        raise Unmergeable("both sides add a release")
+    slots = _combine(versions)
+    merged = list(_releases([_merged(slot) for slot in slots]))
+    for side in (OURS, THEIRS):
+        chosen = dict(zip(versions[side].items, _releases(versions[side].items), strict=True))
+        for slot, release in zip(slots, merged, strict=True):
+            if not slot.base and (item := slot[side]) and chosen[item] != release:
+                raise Unmergeable(f"{item} would move to another release")
+    return _write(versions, slots, line_break)
+
+
+def _split(text: bytes, line_break: bytes) -> ItemList:
+    items, at = list[Item](), 0
+    for found in _UNIT.finditer(text):
+        gap, unit = text[at : found.start()], found[0]
+        lines = (gap if items else line_break + gap).split(b"\n")
+        rank = -len(lines[-1]) if len(lines) > 1 else _SAME_LINE
+        if found["underline"]:
+            rank = 6 - b"=-~^".index(found["underline"])
+        elif found["hashes"] and not rank:
+            rank = 7 - len(found["hashes"])
+        name = unit if rank > 0 or unit.endswith(b":") else b""
+        items.append(Item(ItemKind.PROSE, gap, unit, found.start(), name=name, rank=rank))
+        at = found.end()
+        if len(items) > MAX_ITEMS:
+            raise Unmergeable(f"a text has more than {MAX_ITEMS} lines and sentences")
+    return ItemList(b"", items, text[at:])
+
+
+def _combine(versions: Sequence[ItemList]) -> list[Slot]:
+    base = versions[0].items
+    ours, theirs = (match(base, side.items) for side in versions[1:])
+    for index in sorted(ours.kept.keys() ^ theirs.kept.keys()):
+        if (ours.kept.get(index) or theirs.kept[index]).compact != base[index].compact:
+            raise Unmergeable(f"both sides change {base[index]}")
+    slots = list(_without_repeats(combine(versions, ours, theirs)))
+    headings = [number for number, slot in enumerate(slots) if slot.item.rank > 0]
+    for start, end in pairwise((0, *headings, len(slots))):
+        section = slots[start:end]
+        check_claims(None, [slot.base for slot in section if slot.base], section)
+    return slots
+
+
+def _without_repeats(slots: Sequence[Slot]) -> Iterator[Slot]:
+    """Keep a bullet once if both sides add it to one section, and refuse other repeated sentences."""
+    added: dict[bytes, bool] = {}
+    owner: Slot | None = None
+    for slot, following in zip(slots, [*slots[1:], None], strict=False):
+        item, is_ours, is_common = slot.item, bool(slot.ours), bool(slot.ours and slot.theirs)
+        if item.name:
+            added.clear()
+        # Two new entries may well end alike, as in "The default is None."
+        is_continuation = owner is not None and item.rank < owner.item.rank
+        owner = None if is_common else owner if is_continuation else slot
+        if is_common or is_continuation or added.setdefault(item.text, is_ours) == is_ours:
+            yield slot
+        elif item.text.startswith(b"- " if item.rank else (b"- ", b"* ")):
+            if following and following.item.rank < item.rank:
+                raise Unmergeable(f"both sides add {item}")
+        elif item.words.total() >= _SENTENCE_WORDS:
+            raise Unmergeable(f"both sides add {item}")
+        else:
+            yield slot
+
+
+def _write(versions: Sequence[ItemList], slots: Sequence[Slot], line_break: bytes) -> bytes:
+    return ListWriter(versions, line_break).write(slots, [_merged(slot) for slot in slots])
+
+
+def _merged(slot: Slot) -> Item:
+    if slot.base is None:
+        return slot.item
+    text = merge_text(Sides(*(item.text for item in slot if item)))
+    if text is None:
+        raise Unmergeable(f"both sides change {slot.base}")
+    return slot.item if text == slot.item.text else replace(slot.item, text=text)
+
+
+def _is_release(item: Item) -> bool:
+    return item.rank > 0 and bool(_RELEASE.search(item.text))
+
+
+def _releases(items: Sequence[Item]) -> Iterator[bytes]:
+    """Yield the heading of each item's release."""
+    release = b""
+    for item in items:
+        release = item.text if _is_release(item) else release
+        yield release

@@ -1,0 +1,184 @@
+"""Names the rule that allows each pair of edits in one list, or refuses the pair.
+
+Edits with an unchanged line between them need no rule, since git would merge them too.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import product
+from typing import NamedTuple
+
+from codeconvoy.schemas.merge_rules import MergeRule
+from codeconvoy.workers.merge.structural.hazards import check_independent
+from codeconvoy.workers.merge.structural.independence import are_related, is_independent
+from codeconvoy.workers.merge.structural.items import Item, ItemKind, ItemList, Unmergeable
+from codeconvoy.workers.merge.structural.languages import Syntax
+from codeconvoy.workers.merge.structural.matching import ItemHunk, Matching
+from codeconvoy.workers.merge.structural.sequences import are_equal
+from codeconvoy.workers.merge.structural.syntax import ATTRIBUTE, is_reformatted
+
+_INSERTING = {
+    ItemKind.IMPORT: MergeRule.IMPORTS,
+    ItemKind.DEFINITION: MergeRule.DEFINITIONS,
+    ItemKind.FIELD: MergeRule.FIELDS,
+    ItemKind.KEYWORD: MergeRule.KEYWORDS,
+    ItemKind.ENTRY: MergeRule.ENTRIES,
+    ItemKind.PROSE: MergeRule.PROSE,
+    ItemKind.PARAMETER: MergeRule.PARAMETERS,
+    ItemKind.STATEMENT: MergeRule.STATEMENTS,
+    ItemKind.ELEMENT: MergeRule.ELEMENTS,
+    ItemKind.POSITIONAL: MergeRule.PARTS,
+    ItemKind.PART: MergeRule.PARTS,
+}
+_DEPENDENT = {
+    MergeRule.IMPORTS: MergeRule.DECLARATIONS,
+    MergeRule.DEFINITIONS: MergeRule.DECLARATIONS,
+    MergeRule.FIELDS: MergeRule.DECLARATIONS,
+    MergeRule.KEYWORDS: MergeRule.OPTIONS,
+    MergeRule.ENTRIES: MergeRule.OPTIONS,
+}
+"""The rule that replaces a safe one if the order or the combination of the members can matter."""
+_SELF_CONTAINED = frozenset({ItemKind.IMPORT, ItemKind.DEFINITION, ItemKind.ENTRY, ItemKind.PROSE})
+"""The meaning of these does not depend on the line next to them."""
+
+
+class _Edit(NamedTuple):
+    """One side's change of the base's lines from `first` to before `last`."""
+
+    first: int
+    last: int
+    kinds: frozenset[ItemKind]
+    """Empty if only the layout has changed."""
+    hunk: ItemHunk
+    is_in_place: bool = False
+
+    @property
+    def is_insertion(self) -> bool:
+        return self.hunk.start == self.hunk.end
+
+
+def rules_for(syntax: Syntax, base: ItemList, ours: Matching, theirs: Matching) -> Iterator[MergeRule]:
+    """Yield the rules that the merge of a list needs, apart from those within its items.
+
+    Raises:
+        Unmergeable: no rule allows a pair of edits.
+    """
+    _check_deletions(syntax, base.items, ours, theirs)
+    _check_positions(base.items, ours, theirs)
+    if all(any(item.kind is ItemKind.PARAMETER for item in side.added) for side in (ours, theirs)):
+        yield MergeRule.PARAMETERS
+    for one, other in product(_edits(syntax, base, ours), _edits(syntax, base, theirs)):
+        if one.hunk.start == other.hunk.start and one.hunk.end == other.hunk.end:
+            if one.is_in_place or other.is_in_place or are_equal(one.hunk.items, other.hunk.items):
+                continue
+            rules = set(_insertion_rules(syntax, one.hunk.items, other.hunk.items))
+        elif one.first <= other.last and other.first <= one.last:
+            rules = _touching_rules(one, other)
+        else:
+            continue
+        is_safe = not rules & _DEPENDENT.keys() or not _may_interact(syntax, base, one, other)
+        yield from rules if is_safe else (_DEPENDENT.get(rule, rule) for rule in rules)
+
+
+def _may_interact(syntax: Syntax, base: ItemList, one: _Edit, other: _Edit) -> bool:
+    """Return whether both edits change code, and not all of it is known to be independent of its
+    neighbours."""
+    if any(edit.kinds <= {ItemKind.PROSE} for edit in (one, other)):
+        return False
+    added = [[] if edit.is_in_place else edit.hunk.items for edit in (one, other)]
+    items = (
+        item
+        for edit in (one, other)
+        for item in (*base.items[edit.hunk.start : edit.hunk.end], *edit.hunk.items)
+    )
+    return are_related(*added) or not all(is_independent(syntax, item) for item in items)
+
+
+def _insertion_rules(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Item]) -> Iterator[MergeRule]:
+    for item in (*ours, *theirs):
+        falls_through = item.kind is ItemKind.ELEMENT and item.text.endswith(b":")
+        if item.kind is ItemKind.PART or falls_through:
+            raise Unmergeable(f"both sides add something at the place of {item}")
+    if (
+        all(run and run[0].kind is ItemKind.PROSE and run[0].node for run in (ours, theirs))
+        and ours[0].text != theirs[0].text
+    ):
+        raise Unmergeable("both sides add a docstring")
+    check_independent(syntax, ours, theirs)
+    yield from (_INSERTING[item.kind] for item in (*ours, *theirs))
+
+
+def _touching_rules(one: _Edit, other: _Edit) -> set[MergeRule]:
+    for edit in sorted((one, other), key=lambda edit: len(edit.kinds)):
+        if edit.kinds <= _SELF_CONTAINED:
+            return {_INSERTING[kind] for kind in edit.kinds} or {MergeRule.LAYOUT}
+    kinds = (one.kinds | other.kinds) - _SELF_CONTAINED
+    if kinds <= {ItemKind.FIELD, ItemKind.KEYWORD} and (one.is_insertion or other.is_insertion):
+        return {_INSERTING[kind] for kind in kinds}
+    return {
+        MergeRule.NEIGHBOURS
+        if kinds & {ItemKind.STATEMENT, ItemKind.FIELD, ItemKind.ELEMENT}
+        else MergeRule.PARTS
+    }
+
+
+def _check_deletions(syntax: Syntax, base: Sequence[Item], ours: Matching, theirs: Matching) -> None:
+    for index in sorted(ours.kept.keys() ^ theirs.kept.keys()):
+        if _changed_kinds(syntax, base[index], ours.kept.get(index) or theirs.kept[index]):
+            raise Unmergeable(f"one side removes or replaces {base[index]}, and the other changes it")
+
+
+def _check_positions(base: Sequence[Item], ours: Matching, theirs: Matching) -> None:
+    """Refuse values whose meaning is their position, if both sides shift them."""
+
+    def count(items: Sequence[Item]) -> int:
+        return sum(item.kind is ItemKind.POSITIONAL for item in items)
+
+    one, other = (
+        [
+            (start, [item.compact for item in items if item.kind is ItemKind.POSITIONAL])
+            for start, end, items in side.hunks
+            if count(items) != count(base[start:end])
+        ]
+        for side in (ours, theirs)
+    )
+    if one and other and one != other:
+        raise Unmergeable("both sides add or remove positional values, so their order would be a guess")
+    # In `"-a", "1"` and `"-b", "1"`, the common element is no repetition.
+    first, second = (
+        {item.compact for item in side.added if item.kind is ItemKind.ELEMENT} for side in (ours, theirs)
+    )
+    if first & second and first - second and second - first:
+        raise Unmergeable("both sides add elements to a list, and only some are the same")
+
+
+def _changed_kinds(syntax: Syntax, old: Item, new: Item) -> frozenset[ItemKind]:
+    if not is_reformatted(syntax, old, new):
+        return frozenset({old.kind})
+    if (old.comments + old.tail).split() == (new.comments + new.tail).split():
+        return frozenset()
+    return frozenset({old.kind if ATTRIBUTE.search(old.comments + new.comments) else ItemKind.PROSE})
+
+
+def _edits(syntax: Syntax, base: ItemList, side: Matching) -> Iterator[_Edit]:
+    starts, ends = [], [0]
+    for item in base.items:
+        starts.append(ends[-1] + item.gap.count(b"\n"))
+        ends.append(starts[-1] + item.content.count(b"\n"))
+    starts.append(ends[-1] + 1)
+    for hunk in side.hunks:
+        kinds = frozenset(item.kind for item in (*base.items[hunk.start : hunk.end], *hunk.items))
+        # The blank lines around a hunk count as its own.
+        first, last = min(ends[hunk.start] + 1, starts[hunk.start]), max(ends[hunk.end] + 1, starts[hunk.end])
+        yield _Edit(first, last, kinds, hunk)
+    for index, new in side.kept.items():
+        if (old := base.items[index]).content != new.content:
+            before, after = old.content.split(b"\n"), new.content.split(b"\n")
+            first = starts[index] + _common_lines(before, after)
+            last = ends[index + 1] + 1 - _common_lines(before[::-1], after[::-1])
+            kinds = _changed_kinds(syntax, old, new)
+            yield _Edit(min(first, last), max(first, last), kinds, ItemHunk(index, index + 1, [new]), True)
+
+
+def _common_lines(one: Sequence[bytes], other: Sequence[bytes]) -> int:
+    differing = (count for count, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
+    return next(differing, min(len(one), len(other)))

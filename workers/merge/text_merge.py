@@ -1,0 +1,71 @@
+"""git's three-way merge of the lines of one file.
+
+It runs `git merge-file` instead of libgit2, whose import would double the start time of `convoy merge`.
+"""
+
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Literal, NamedTuple
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
+
+LABELS = ("ours", "theirs")
+"""The names of the sides in conflict markers."""
+DEADLINE_SECONDS = 600
+_MAX_CONFLICTS = 127
+"""The highest exit status that counts conflicts. Binary files give a higher one."""
+
+Style = Literal["", "ours", "theirs", "union", "diff3"]
+"""The option of `git merge-file` for conflicting lines. Empty: markers, as the user has configured them."""
+
+
+class MarkedText(NamedTuple):
+    """A merged text, with markers around its conflicts."""
+
+    content: bytes
+    conflicts: int
+
+
+def merge_text(sides: Sides, style: Style = "") -> bytes | None:
+    """Merge two versions of a text. Return None if they conflict, or are binary."""
+    if sides.base is not None and sides.base in (sides.ours, sides.theirs):
+        return sides.ours if sides.base == sides.theirs else sides.theirs
+    marked = mark_text(sides, style)
+    return None if marked is None or marked.conflicts else marked.content
+
+
+def conflict_reason(path: str, sides: Sides) -> str:
+    """Return the reason, for people and agents, why git can't merge a text."""
+    if is_lock_file(path):
+        return f"both sides changed a lock file: {REGENERATE}"
+    return "both sides created it" if sides.base is None else "both sides changed the same or adjacent lines"
+
+
+def mark_text(sides: Sides, style: Style = "", labels: tuple[str, str] = LABELS) -> MarkedText | None:
+    """Merge two versions of a text, and mark the conflicts. Return None if they are binary.
+
+    Raises:
+        Unavailable: git is not installed, was killed, or has missed its deadline.
+    """
+    base, ours, theirs = (side or b"" for side in sides)
+    if ours == theirs:
+        return MarkedText(ours, 0)
+    # The configured style of markers also changes which lines a union repeats.
+    how = ("-c", "merge.conflictStyle=merge", "merge-file", f"--{style}") if style else ("merge-file",)
+    with TemporaryDirectory(prefix="convoy-merge-") as directory:
+        files = [Path(directory, name) for name in ("ours", "base", "theirs")]
+        for file, content in zip(files, (ours, base, theirs), strict=True):
+            file.write_bytes(content)
+        command = ("git", *how, "-p", "-L", labels[0], "-L", "base", "-L", labels[1], *files)
+        try:
+            done = run_program(command, DEADLINE_SECONDS)
+        except FileNotFoundError as missing:
+            raise Unavailable("git", "there is no such command", "Install git") from missing
+        except ProgramTimeout as late:
+            raise Unavailable("git", str(late), "Is the machine overloaded?") from late
+    if done.status < 0:  # its output is incomplete
+        raise Unavailable("git", f"it was killed by signal {-done.status}", "Is there enough memory?")
+    return None if done.status > _MAX_CONFLICTS else MarkedText(done.stdout, done.status)

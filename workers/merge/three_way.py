@@ -1,0 +1,181 @@
+"""git's own merge of three trees: the snapshot that a proposal was made on, the newest one, and the proposal.
+
+Whole trees and not files, so that an edit follows a file that was renamed meanwhile.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+
+from codeconvoy.schemas.events import Entry, Mode
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.workers.merge.object_store import ObjectStore, Tree, entry_of, object_store
+from codeconvoy.workers.merge.regions import BINARY_PROBE
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.merge.text_merge import conflict_reason, merge_text
+
+_TEXT = frozenset({Mode.FILE, Mode.EXECUTABLE})
+"""Modes of files that have lines. That of a symlink is its destination, and a submodule has no content."""
+
+
+@dataclass(frozen=True, slots=True)
+class MergedFile:
+    """A file whose content git has merged."""
+
+    path: str
+    content: bytes
+    sides: Sides
+
+
+@dataclass(frozen=True, slots=True)
+class Clash:
+    """A file that git could not merge."""
+
+    path: str
+    reason: str
+    sides: Sides | None = None
+    """Given if both sides changed a text: it can be merged by regions."""
+    mode: Mode = Mode.FILE
+
+
+@dataclass(frozen=True, slots=True)
+class MergedTree:
+    """The result of git's merge of three trees."""
+
+    files: Tree
+    """All files, but for those that clash."""
+    merged: tuple[MergedFile, ...]
+    """The files whose merged content differs from that of every side."""
+    clashes: tuple[Clash, ...]
+    rules: tuple[str, ...] = ()
+    """The rules that `merge_by_structure` has used."""
+
+
+def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, bytes]) -> MergedTree:
+    """Merge what two sides made of one tree.
+
+    Args:
+        base: the files before.
+        ours: what one side made of them.
+        theirs: what the other side made of them.
+        contents: at least of the blobs that `needed_contents` names, by id.
+    """
+    with object_store() as store:
+        for content in contents.values():
+            store.add(content)
+        trees = [store.tree(side) for side in (base, ours, theirs)]
+        index = store.merge(trees)
+        former: dict[str, str] = {}
+        for tree, side in zip(trees[1:], (ours, theirs), strict=True):
+            if base.keys() - side.keys() and side.keys() - base.keys():
+                former |= store.renames(trees[0], tree)
+        # If the other side has a file of its own under the new name, its edit of the old one stays there.
+        held = ours.keys(), theirs.keys()
+        former = {new: old for new, old in former.items() if not any({new, old} <= paths for paths in held)}
+        sides = _Sides((base, ours, theirs), former, store)
+        clashing = dict.fromkeys(
+            entry.path for stages in index.conflicts or () for entry in stages if entry is not None
+        )
+        files = {entry.path: entry_of(entry) for entry in index if entry.path not in clashing}
+        known = {entry.blob for side in (base, ours, theirs) for entry in side.values()}
+        merged = tuple(
+            MergedFile(path, store.content(entry.blob), sides.contents(path))
+            for path, entry in files.items()
+            if entry.blob not in known
+        )
+        # A renamed file clashes under its new name, unless git has not taken it for renamed.
+        gone = {former[path] for path in clashing if path in former}
+        # git names it also if the other side has left it as it was.
+        gone |= {path for path in clashing if {ours.get(path), theirs.get(path)} == {None, base.get(path)}}
+        return MergedTree(files, merged, tuple(sides.clash(path) for path in clashing if path not in gone))
+
+
+def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
+    """Keep the lines of both sides in the clashing files for which the repository asks for that."""
+    files, merged, clashes = dict(tree.files), list(tree.merged), []
+    for clash in tree.clashes:
+        content = merge_text(clash.sides, "union") if clash.sides and is_union(clash.path) else None
+        if clash.sides is None or content is None:
+            clashes.append(clash)
+            continue
+        files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
+        merged.append(MergedFile(clash.path, content, clash.sides))
+    return MergedTree(files, tuple(merged), tuple(clashes))
+
+
+def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> MergedTree:
+    """Resolve the clashes for which there are rules. `is_checked_later` allows those that need a check."""
+    # Most processes never meet a conflict, and so need no parser.
+    from codeconvoy.workers.merge.structural.files import merge_structure
+    from codeconvoy.workers.merge.structural.items import Unmergeable
+
+    files, merged, clashes, rules = dict(tree.files), list(tree.merged), [], set(tree.rules)
+    for clash in tree.clashes:
+        if clash.sides is None:
+            clashes.append(clash)
+            continue
+        try:
+            content, used = merge_structure(clash.path, clash.sides, is_checked_later=is_checked_later)
+        except Unmergeable as refused:
+            clashes.append(replace(clash, reason=refused.added_to(clash.reason)))
+            continue
+        files[clash.path] = Entry(blob=blob_id(content), mode=clash.mode)
+        merged.append(MergedFile(clash.path, content, clash.sides))
+        rules.update(used)
+    return MergedTree(files, tuple(merged), tuple(clashes), tuple(sorted(rules)))
+
+
+def needed_contents(base: Tree, ours: Tree, theirs: Tree) -> frozenset[str]:
+    """Return the blobs whose contents a merge looks into: of files that both sides changed, and of those that
+    a side has deleted or added, which may be renames."""
+    blobs: set[str] = set()
+    for path in ours.keys() & theirs.keys():
+        entries = (base.get(path), ours[path], theirs[path])
+        if len(set(entries)) == 3 and all(one is None or one.mode is not Mode.SUBMODULE for one in entries):
+            blobs.update(entry.blob for entry in entries if entry is not None)
+    for side in (ours, theirs):
+        # To git, a symlink that becomes a file is a deletion and a new file.
+        retyped = {path for path in base.keys() & side.keys() if _kind(base[path]) != _kind(side[path])}
+        deleted, added = base.keys() - side.keys() | retyped, side.keys() - base.keys() | retyped
+        if deleted and added:
+            found = [side[path] for path in added]
+            found += [tree[path] for path in deleted for tree in (base, ours, theirs) if path in tree]
+            blobs.update(entry.blob for entry in found if entry.mode is not Mode.SUBMODULE)
+    return frozenset(blobs)
+
+
+def _kind(entry: Entry) -> Mode:
+    return Mode.FILE if entry.mode in _TEXT else entry.mode
+
+
+@dataclass(frozen=True, slots=True)
+class _Sides:
+    """Finds what a file was on each side, also under its former name."""
+
+    trees: tuple[Tree, Tree, Tree]
+    former: Mapping[str, str]
+    store: ObjectStore
+
+    def entries(self, path: str) -> tuple[Entry | None, ...]:
+        before = self.former.get(path, path)
+        return tuple(tree.get(path) or tree.get(before) for tree in self.trees)
+
+    def contents(self, path: str) -> Sides:
+        found = (None if one is None else self.store.content(one.blob) for one in self.entries(path))
+        return Sides(*found)
+
+    def clash(self, path: str) -> Clash:
+        """Describe why git could not merge a path."""
+        base, ours, theirs = self.entries(path)
+        if ours is None or theirs is None:
+            return Clash(path, "one side deleted or renamed it, and the other changed it")
+        modes = {ours.mode, theirs.mode}
+        if len(modes) > 1 and base is not None:
+            modes.discard(base.mode)
+        are_texts = {ours.mode, theirs.mode, base.mode if base else Mode.FILE} <= _TEXT
+        if len(modes) > 1 or not are_texts:
+            return Clash(path, "both sides made it another kind of file, or link")
+        sides = self.contents(path)
+        reason = conflict_reason(path, sides)
+        if any(b"\0" in (side or b"")[:BINARY_PROBE] for side in sides):
+            reason = "both sides changed a binary file"
+        return Clash(path, reason, sides, modes.pop())

@@ -1,0 +1,202 @@
+"""Finds flaws in a merged file, even if the merge was clean.
+
+Only what is new counts: a flaw that a side had already is not the merge's. Each check is bounded (size,
+time). `ruff` runs as a process, isolated from any configuration, with nothing but the file on its stdin.
+Parsers are imported on demand, because git starts `convoy merge` once for each file.
+"""
+
+import re
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import PurePosixPath
+from types import MappingProxyType
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.merge.names import compiled_language, doubled_names
+from codeconvoy.workers.merge.sides import Sides
+from codeconvoy.workers.run_program import ProgramTimeout
+from codeconvoy.workers.run_ruff import CHECK_INPUT, run_ruff
+from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
+
+LINT_SECONDS = 10
+"""Deadline of all runs of ruff for one candidate; 20 ms is usual for one."""
+
+MAX_YAML_BYTES = 1024 * 1024
+"""YAML above this is not parsed: a second for every megabyte."""
+
+_LINT_CODES = "F"
+_LINT_IGNORED = "F401,F811,F841"
+"""Unused imports and variables: two sides that each drop a use leave them behind. Untidy, harmless. So is an
+import that both sides add; all other redefinitions are found by `doubled_names`."""
+
+_PYTHON = (".py", ".pyi")
+_MARKER = re.compile(rb"^(?:<{7,}|>{7,})(?: .*|\r?)$", re.MULTILINE)
+_LINE_NUMBER = re.compile(r"\bline \d+")
+
+
+class _NotLinted(Exception):
+    """ruff can't read the file: then the merge is not taken."""
+
+
+def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
+    """Return the reasons to reject a merged file; empty if there are none.
+
+    Args:
+        path: its suffix selects the parser.
+        merged: its content.
+        sides: what it was merged from.
+
+    Raises:
+        Unavailable: ruff is not installed, or the machine is too busy for it.
+    """
+    held = tuple(side for side in (sides.ours, sides.theirs) if side is not None)
+    if merged in held:
+        return ()
+    if doubled := doubled_names(path, merged, sides):
+        return tuple(f"both sides add {name}" for name in doubled)
+    if language := compiled_language(path):
+        from codeconvoy.workers.merge.missing_names import missing_names
+
+        if missing := missing_names(language, merged, sides):
+            return tuple(f"one side removes {name}, and the other uses it" for name in missing)
+    return unreadable(path, merged, held)
+
+
+def unreadable(path: str, merged: bytes, held: Sequence[bytes]) -> tuple[str, ...]:
+    """Return the reasons to reject a file, however it was merged: conflict markers or parse errors that its
+    sides lack."""
+    if marked := _new_markers(merged, held):
+        return (f"the merge left a conflict marker: {marked}",)
+    return _flaws(path, merged, held)
+
+
+def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
+    """Return why the merged file can't be read, or what a linter finds in it and in neither side."""
+    suffix = PurePosixPath(path).suffix.lower()
+    parse = _PARSERS.get(suffix)
+    if parse is _parse_yaml and max(map(len, (merged, *sides))) > MAX_YAML_BYTES:
+        return ()
+    if parse is None:
+        return ()
+    # The merged file first: it is nearly always sound, and parsing every side costs the most.
+    flaw = _flaw(parse, merged)
+    found: tuple[str, ...] = ()
+    if flaw:
+        found = (f"the merged file does not parse, and all sides did: {flaw}",)
+    elif suffix in _PYTHON:
+        found = _new_findings(suffix, merged, sides, parse)
+    return found if found and not any(_flaw(parse, side) for side in sides) else ()
+
+
+def _new_markers(candidate: bytes, sides: Sequence[bytes]) -> str:
+    """Return the first conflict marker of the candidate that no side holds, or the empty string."""
+    known = {line for side in sides for line in _MARKER.findall(side)}
+    return next((ascii(line)[2:-1] for line in _MARKER.findall(candidate) if line not in known), "")
+
+
+def _new_findings(
+    suffix: str, candidate: bytes, sides: Sequence[bytes], parse: Callable[[bytes], None]
+) -> tuple[str, ...]:
+    """Return ruff's findings that are in the candidate and in no side, such as undefined names."""
+    deadline = time.monotonic() + LINT_SECONDS
+    try:
+        found = _findings(suffix, candidate, deadline)
+        for side in sides:
+            if not found or _flaw(parse, side):
+                break
+            known = _findings(suffix, side, deadline)
+            found = {key: text for key, text in found.items() if key not in known}
+    except _NotLinted as unknown:
+        return (str(unknown),)
+    return tuple(sorted(found.values()))
+
+
+def _findings(suffix: str, content: bytes, deadline: float) -> dict[tuple[str, str], str]:
+    """ruff's findings by code and message (without line numbers, which merging moves)."""
+    import json
+
+    arguments = (
+        *(*CHECK_INPUT, "--output-format=json", "--exit-zero"),
+        *(f"--select={_LINT_CODES}", f"--ignore={_LINT_IGNORED}", f"--stdin-filename=merged{suffix}"),
+    )
+    try:
+        run = run_ruff(*arguments, given=_as_utf8(content), seconds=max(0.0, deadline - time.monotonic()))
+    except FileNotFoundError as missing:
+        raise Unavailable("ruff", str(missing), "Reinstall codeconvoy: ruff comes with it") from missing
+    except ProgramTimeout as late:
+        raise Unavailable(
+            "ruff", f"it did not end in {LINT_SECONDS} s", "Is the machine overloaded?"
+        ) from late
+    if run.status < 0:
+        raise Unavailable("ruff", f"it was killed by signal {-run.status}", "Is there enough memory?")
+    if run.status:
+        raise _NotLinted(f"ruff failed: {run.errors.strip()[:200]}")
+    return {
+        (finding["code"] or "", _LINE_NUMBER.sub("line", finding["message"])): (
+            f"{finding['code'] or 'syntax'}: {finding['message']}"
+        )
+        for finding in json.loads(run.stdout)
+    }
+
+
+def _as_utf8(content: bytes) -> bytes:
+    """Convert Python source from the encoding of its coding cookie to UTF-8. It parses, so it decodes."""
+    import io
+    import tokenize
+
+    encoding, _ = tokenize.detect_encoding(io.BytesIO(content).readline)
+    return content.decode(encoding).encode()
+
+
+def _flaw(parse: Callable[[bytes], None], content: bytes) -> str:
+    """Return why the content can't be parsed, or the empty string."""
+    try:
+        parse(content)
+    except NOT_PYTHON as error:
+        return f"{type(error).__name__}: {' '.join(str(error).split())[:200]}"
+    return ""
+
+
+def _parse_python(content: bytes) -> None:
+    python_tree(content)
+
+
+def _parse_json(content: bytes) -> None:
+    import json
+
+    json.loads(content)
+
+
+def _parse_toml(content: bytes) -> None:
+    import tomllib
+
+    text = content.decode()
+    try:
+        tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        number = _LINE_NUMBER.search(str(error))
+        row = text.splitlines()[int(number[0].removeprefix("line ")) - 1 :][:1] if number else []
+        raise ValueError(f"{error}: {''.join(row)}") from error
+
+
+def _parse_yaml(content: bytes) -> None:
+    """Compose the documents without constructing them: aliases are resolved, and custom tags are no error."""
+    import yaml
+
+    try:
+        for _ in yaml.compose_all(content, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)):
+            pass
+    except yaml.YAMLError as error:
+        raise ValueError(str(error)) from error
+
+
+_PARSERS: Mapping[str, Callable[[bytes], None]] = MappingProxyType(
+    {
+        ".py": _parse_python,
+        ".pyi": _parse_python,
+        ".json": _parse_json,
+        ".toml": _parse_toml,
+        ".yaml": _parse_yaml,
+        ".yml": _parse_yaml,
+    }
+)

@@ -1,1 +1,0 @@
-"""Merges files, and checks what a merge has made of them."""

@@ -1,0 +1,99 @@
+"""Records of the dead-letters topic, and the marks by which operators skip a record.
+
+The value is the raw bytes, the key as it was. Headers say where they came from and why, in plain
+text for any tool, and once more as an Avro record for ours.
+"""
+
+from collections.abc import AsyncIterator, Sequence
+
+from codeconvoy.schemas.dead_letters import DeadLetter
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing, Record, TopicPartition
+
+HEADER = "dead-letter"
+SKIP = "skip"
+"""Header of a mark that lets every replica go on behind a record that it can't read."""
+SCAN_BATCH = 1_000
+
+
+def dead_letter(
+    codec: Codec, topic: str, record: Record, reason: str, detail: str, attempts: int, service: str, now: int
+) -> Outgoing:
+    """Return the dead letter of a record. `detail` is cut to 2,000 characters, and may hold what is none."""
+    letter = DeadLetter(
+        topic=record.topic,
+        partition=record.partition,
+        offset=record.offset,
+        reason=reason,
+        detail=detail.encode("utf-8", "replace").decode()[:2000],
+        attempts=attempts,
+        service=service,
+        timestamp=now,
+    )
+    headers = {
+        HEADER: codec.encode(letter),
+        "topic": record.topic.encode(),
+        "partition": str(record.partition).encode(),
+        "offset": str(record.offset).encode(),
+        "reason": reason.encode(),
+        "attempts": str(attempts).encode(),
+    }
+    return Outgoing(topic, record.key, record.value, headers)
+
+
+def skip_mark(dead_letters: str, topic: str, partition: int, offset: int) -> Outgoing:
+    """Return the mark that `convoy dlq skip` appends."""
+    point = f"{topic}/{partition}/{offset}"
+    return Outgoing(dead_letters, point, b"", {SKIP: point.encode()})
+
+
+class SkipMarks:
+    """The records that operators have skipped. Each look reads only what was written since the last one."""
+
+    def __init__(self, bus: Bus, dead_letters: str) -> None:
+        self._bus, self._dead_letters = bus, dead_letters
+        self._positions: dict[TopicPartition, int] = {}
+        self._points: set[tuple[str, int, int]] = set()
+
+    async def read(self) -> set[tuple[str, int, int]]:
+        """Topic, partition and offset of each."""
+        async for records in _letters(self._bus, self._dead_letters, self._positions):
+            for mark in [record.headers[SKIP] for record in records if SKIP in record.headers]:
+                topic, partition, offset = mark.decode().rsplit("/", 2)
+                self._points.add((topic, int(partition), int(offset)))
+        return self._points
+
+
+async def skipped_points(bus: Bus, dead_letters: str) -> set[tuple[str, int, int]]:
+    """Return all (topic, partition, offset) that operators have skipped."""
+    return await SkipMarks(bus, dead_letters).read()
+
+
+async def all_letters(bus: Bus, dead_letters: str) -> list[Record]:
+    """Yield every record of the dead-letters topic, partition by partition."""
+    return [record async for records in _letters(bus, dead_letters, {}) for record in records]
+
+
+async def _letters(
+    bus: Bus, dead_letters: str, positions: dict[TopicPartition, int]
+) -> AsyncIterator[Sequence[Record]]:
+    """Yield the records from these positions on, some at a time. The positions move on with them."""
+    reader = bus.reader()
+    try:
+        count = (await bus.partition_counts([dead_letters])).get(dead_letters, 0)
+        for number in range(count):
+            at = TopicPartition(dead_letters, number)
+            low, high = await reader.watermarks(at)
+            position = positions.get(at, low)
+            if not low <= position <= high:  # records were deleted, or lost by the broker
+                position = low
+            while position < high:
+                found = await reader.read(at, position, SCAN_BATCH, 2.0)
+                passed = await reader.position(at)
+                if passed <= position and not found:
+                    break
+                position = max(passed, found[-1].offset + 1 if found else 0)
+                yield found
+                positions[at] = position
+    finally:
+        await reader.close()

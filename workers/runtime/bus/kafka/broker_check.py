@@ -1,0 +1,67 @@
+"""Checks whether a client still reaches its broker."""
+
+import time
+
+from confluent_kafka import Consumer as Client
+from confluent_kafka import KafkaError, KafkaException
+
+from codeconvoy.workers.runtime.bus.kafka.client import Settings
+
+ASK_SECONDS, ANSWER_SECONDS = 5.0, 1.0
+"""How often a client is asked whether it reaches a broker, and how long that may take."""
+QUIET_FACTOR = 6
+"""Questions are so much rarer while the last one was answered, and nothing depends on a quick result."""
+UNANSWERED = 3
+"""Questions, one after the other, after which a client is given up that the broker answers to others only."""
+
+
+class BrokerCheck:
+    """Asks the broker of one client now and then."""
+
+    def __init__(self, settings: Settings, topic: str) -> None:
+        self._settings, self._topic = settings, topic
+        self._asked_at, self._unanswered = time.monotonic(), 0
+        self._fetch_seconds = float(settings.get("fetch.wait.max.ms", 0)) / 1000
+        """A broker answers in order, so a question may wait so long behind a fetch."""
+        self.is_away = False
+        """Whether no client got an answer at the last check."""
+
+    def note_answer(self) -> None:
+        """Note that records have arrived, which makes a question needless."""
+        self._asked_at, self._unanswered, self.is_away = time.monotonic(), 0, False
+
+    def find_failure(self, client: Client, is_urgent: bool) -> KafkaError | None:
+        """Return why the client has to be given up, if it has. Asks only if it is time to.
+
+        A client that was told that there is no broker, as a broker does that is just starting, may never look
+        for it again: it reads nothing, and reports no error (librdkafka 2.16, its issue 5301). Only a new
+        client helps. But while no client reaches the broker, a new one is no help, and with the old one all
+        work in progress would be given up.
+        """
+        is_quiet = not (is_urgent or self.is_away or self._unanswered)
+        if time.monotonic() - self._asked_at <= ASK_SECONDS * (QUIET_FACTOR if is_quiet else 1):
+            return None
+        error = self.ask(client, self._fetch_seconds)
+        self.is_away = error is not None and not self._is_new_client_answered()
+        if error is None or self.is_away:
+            self._unanswered = 0
+        else:
+            self._unanswered += 1
+        self._asked_at = time.monotonic()
+        return error if self._unanswered >= UNANSWERED else None
+
+    def ask(self, client: Client, behind: float = 0.0) -> KafkaError | None:
+        """Ask the broker for a topic's metadata; the error if there is no answer."""
+        try:
+            client.list_topics(self._topic, timeout=ANSWER_SECONDS + behind)
+        except KafkaException as error:
+            found: KafkaError = error.args[0]
+            return found
+        return None
+
+    def _is_new_client_answered(self) -> bool:
+        client = Client(self._settings)  # without a subscription it joins no group
+        try:
+            return self.ask(client) is None
+        finally:
+            client.close()

@@ -1,0 +1,367 @@
+"""Settings, errors and the owner thread that all Kafka clients share."""
+
+import asyncio
+import logging
+import queue
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
+from operator import methodcaller
+from typing import Any, TypeVar
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+from confluent_kafka import TopicPartition as KafkaPartition
+from confluent_kafka.admin import AdminClient
+from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_exponential
+
+from codeconvoy.schemas.errors import BusError, Unavailable
+from codeconvoy.schemas.topics import MAX_LETTER_BYTES, PARTITIONER
+from codeconvoy.workers.runtime.bus.kafka.retriable import UNANSWERED, is_retriable
+from codeconvoy.workers.runtime.bus.limits import key_text
+from codeconvoy.workers.runtime.bus.protocol import Committed, Record, TopicPartition
+
+T = TypeVar("T")
+Settings = dict[str, Any]
+
+_LOG = logging.getLogger(__name__)
+
+_BACKOFF = wait_exponential(0.05, max=0.5, exp_base=1.5)
+_LEADERS_SECONDS = 1.0
+PATIENCE_SECONDS = 8.0
+"""How long a broker may take to answer a command if nothing is known to be wrong with it."""
+RETRY_SECONDS = 60.0
+"""How long retriable errors are retried. A busy broker needs most of it to lead a new fleet's partitions."""
+
+_ALL = {
+    # After this, a new topic is found, and a new leader if nothing else tells of it (default: five minutes).
+    "topic.metadata.refresh.interval.ms": 10_000,
+    # The wait doubles with each attempt. A broker that was restarted is found again within two seconds
+    # (default: ten); one that is away is not asked, and complained about, many times a second.
+    "reconnect.backoff.max.ms": 2_000,
+    # A new client also waits half of this before it connects to a broker that the bootstrap server named.
+    "reconnect.backoff.ms": 20,
+    "logger": _LOG,
+}
+DENIED = (
+    KafkaError.TOPIC_AUTHORIZATION_FAILED,
+    KafkaError.GROUP_AUTHORIZATION_FAILED,
+    KafkaError.CLUSTER_AUTHORIZATION_FAILED,
+)
+"""How the broker refuses what a user has no right to."""
+_CONSUMER = {
+    "queued.max.messages.kbytes": 8_192,
+    "fetch.queue.backoff.ms": 20,
+    # A new record ends the wait at once. Empty fetches are the main cost of an idle fleet, but a partition
+    # that is assigned, resumed or sought has to wait for the pending one.
+    "fetch.wait.max.ms": 1_000,
+}
+_READER = {
+    # A seek waits for the response to the last fetch. At the end of a log the broker holds it back so long,
+    # and whoever asks for it waits: what is given for consumers does not count.
+    "fetch.wait.max.ms": 10,
+    "queued.min.messages": 200,
+}
+_CLASSIC = {"session.timeout.ms": 9_000, "heartbeat.interval.ms": 2_000}
+"""A killed worker's partitions go on elsewhere after nine seconds. With `group.protocol=consumer` the
+broker sets these (`group.consumer.session.timeout.ms`), and refuses clients that do."""
+_MEMBER = {
+    # Otherwise a client that has lost all brokers takes them for gone, and waits for ever for the one that it
+    # remembers as its group's coordinator. The other clients ask the bootstrap servers again: see
+    # `KafkaConsumer` for what becomes of one that doesn't.
+    "metadata.recovery.strategy": "none",
+}
+_CONSUMER_RULES = {
+    "enable.auto.commit": False,
+    "enable.auto.offset.store": False,
+    "auto.offset.reset": "error",
+}
+_PRODUCER = {
+    "linger.ms": 5,  # as Java's clients: with 1 ms a broker needs twice the CPU for each record
+    "message.max.bytes": MAX_LETTER_BYTES,
+    "compression.type": "zstd",
+    "delivery.timeout.ms": 10_000,
+}
+_PRODUCER_RULES = {"partitioner": PARTITIONER, "enable.idempotence": True, "acks": "all"}
+# What librdkafka's documentation gives to one kind of client only. The other kind would log a warning.
+_CONSUMERS_ONLY = (
+    *("auto.", "check.crcs", "consume.", "coordinator.query.", "enable.auto.", "enable.partition.eof"),
+    *("fetch.", "group.", "heartbeat.", "isolation.level", "max.partition.", "max.poll.", "offset."),
+    *("partition.assignment.", "queued.", "session.", "share."),
+)
+_PRODUCERS_ONLY = (
+    *("acks", "batch.", "compression.", "delivery.", "enable.gapless.", "enable.idempotence", "linger."),
+    *("message.send.", "message.timeout.", "partitioner", "produce.", "queue.buffering.", "queuing."),
+    *("request.required.", "request.timeout.", "retries", "sticky.", "transaction.", "transactional."),
+)
+
+
+def consumer_settings(given: Mapping[str, str], group: str, client_id: str) -> Settings:
+    """Settings of a group member. What correctness rests on can't be overridden by `given`."""
+    rules: Settings = dict(_CONSUMER_RULES)
+    tunable: Settings = {**_ALL, **_CONSUMER, **_MEMBER}
+    if given.get("group.protocol", "classic") == "classic":
+        tunable |= _CLASSIC
+        if "session.timeout.ms" in given:  # which may be much shorter
+            tunable["heartbeat.interval.ms"] = 1_000
+        rules["partition.assignment.strategy"] = "cooperative-sticky"
+    return {**tunable, **_for_consumers(given), **rules, "group.id": group, "client.id": client_id}
+
+
+def reader_settings(given: Mapping[str, str]) -> Settings:
+    """Settings of a consumer that joins no group."""
+    free = {name: value for name, value in _for_consumers(given).items() if name != "group.protocol"}
+    return {**_ALL, **_CONSUMER, **free, **_READER, **_CONSUMER_RULES, "group.id": "convoy-reader"}
+
+
+def producer_settings(given: Mapping[str, str], client_id: str) -> Settings:
+    """Settings of a producer. A record is acknowledged soon, or not at all."""
+    return {**_ALL, **_PRODUCER, **_for_producers(given), **_PRODUCER_RULES, "client.id": client_id}
+
+
+def admin_settings(given: Mapping[str, str]) -> Settings:
+    """Settings of an admin client."""
+    return {**_ALL, **_for_producers(given)}
+
+
+def _for_consumers(given: Mapping[str, str]) -> Settings:
+    return {name: value for name, value in given.items() if not name.startswith(_PRODUCERS_ONLY)}
+
+
+def _for_producers(given: Mapping[str, str]) -> Settings:
+    return {name: value for name, value in given.items() if not name.startswith(_CONSUMERS_ONLY)}
+
+
+class Complaints:
+    """The last error of a client's `error_cb`. Some errors, such as a wrong password, show only there."""
+
+    def __init__(self, settings: Mapping[str, Any], patience: float = PATIENCE_SECONDS) -> None:
+        self._servers, self._patience = settings.get("bootstrap.servers"), patience
+        self._reason = ""
+        self._was_answered = False
+
+    def __call__(self, error: KafkaError) -> None:
+        """Note an error that `error_cb` reports."""
+        # "All brokers are down" follows the reason for it, and would hide it.
+        if error.code() != KafkaError._ALL_BROKERS_DOWN:
+            self._reason = error.str()
+
+    def ask(self, client: AdminClient | Consumer, question: Callable[[], T], about: str = "") -> T:
+        """Ask the broker a question through this client.
+
+        Retriable errors are retried for `RETRY_SECONDS`, unless the broker seems to be unreachable.
+
+        Raises:
+            Unavailable: the broker can't be reached, does not answer, or refuses.
+        """
+        began = time.monotonic()
+
+        def answer() -> T:
+            try:
+                found = question()
+            except KafkaException as error:
+                if error.args[0].code() not in UNANSWERED:
+                    self._note_answer(client)
+                    raise
+                client.poll(0.0)  # serves error_cb
+                if time.monotonic() - began >= self._silence_limit():
+                    raise self.unavailable(error.args[0], about) from error
+                raise
+            self._note_answer(client)
+            return found
+
+        try:
+            return persist(answer, RETRY_SECONDS)
+        except KafkaException as error:
+            raise self.unavailable(error.args[0], about) from error
+
+    def _note_answer(self, client: AdminClient | Consumer) -> None:
+        """Forget connection errors from before an answer, also those that the client has not reported yet."""
+        client.poll(0.0)
+        self._reason, self._was_answered = "", True
+
+    def _silence_limit(self) -> float:
+        """Seconds until a silent broker is given up. If it has answered before, address and credentials are
+        right: it is busy, or the client is about to reconnect."""
+        if self._was_answered:
+            return PATIENCE_SECONDS if self._reason else RETRY_SECONDS
+        return 0.0 if self._reason else self._patience
+
+    def unavailable(self, error: KafkaError, about: str = "") -> Unavailable:
+        """Return the error to raise when the broker did not answer, or refused. `about` names what was asked
+        for."""
+        service = f"Kafka at {self._servers}"
+        if error.code() in DENIED:
+            remedy = "Grant the right: `convoy acl` lists what each process needs"
+            return Unavailable(service, f"{about or 'this user'}: {error.str()}", remedy)
+        reason = f"{about}: {error.str()}".removeprefix(": ")
+        if error.code() not in UNANSWERED:
+            return Unavailable(service, reason, "See the broker's log, and `convoy doctor`")
+        remedy = "Check the address, the credentials and that the broker runs"
+        return Unavailable(service, self._reason or reason, remedy)
+
+
+def persist(call: Callable[[], T], seconds: float) -> T:
+    """Repeat a call until it succeeds, its error is not retriable, or `seconds` are over.
+
+    Raises:
+        KafkaException: the last failure.
+    """
+    retriable = retry_if_exception(lambda e: isinstance(e, KafkaException) and is_retriable(e.args[0]))
+    return Retrying(retry=retriable, stop=stop_after_delay(seconds), wait=_BACKOFF, reraise=True)(call)
+
+
+def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:
+    """Return the partitions of an answer, or raise the first error among them as a KafkaException."""
+    for partition in partitions:
+        if partition.error is not None:
+            raise KafkaException(partition.error)
+    return partitions
+
+
+def as_bus_error(error: KafkaError) -> BusError:
+    """Return the error to raise for one that the client can't get over by itself."""
+    return BusError(f"{error.name()}: {error.str()}")
+
+
+# For a header whose name is not UTF-8, confluent-kafka (2.16) returns a value and sets an exception as well.
+# CPython reports that as a SystemError, but not in code that it has specialised: `message.headers()` would
+# then kill the process, again after each restart. A call from C is always checked.
+_read_headers = methodcaller("headers")
+
+
+def _headers(message: "Message[bytes, bytes]") -> dict[str, bytes]:
+    """Return the headers of a message; none if the name of one is not UTF-8. None of ours is like that."""
+    try:
+        given = _read_headers(message)
+    except SystemError:
+        return {}
+    if not given:
+        return {}
+    pairs = given.items() if isinstance(given, dict) else given
+    return {name: value if isinstance(value, bytes) else b"" for name, value in pairs}
+
+
+def as_record(message: "Message[bytes, bytes]") -> Record:
+    """Return a message without error, as the engines know it."""
+    topic, partition, offset = message.topic(), message.partition(), message.offset()
+    # The client's types allow for None: a message without error has all three.
+    assert topic is not None and partition is not None and offset is not None
+    return Record(
+        topic=topic,
+        partition=partition,
+        offset=offset,
+        key=key_text(message.key()),
+        value=message.value() or b"",
+        headers=_headers(message),
+        timestamp=message.timestamp()[1],
+    )
+
+
+def find_leaders(client: Consumer | Producer, topic: str) -> None:
+    """Make a client ask now which brokers lead a topic's partitions.
+
+    By itself, a consumer that is given a partition asks at its next full second. A producer writes nothing
+    without a producer id: it asks for one with this answer, or half a second later.
+    """
+    with suppress(KafkaException):  # the read or write that follows reports what is wrong
+        # The first answer may come on the connection to the bootstrap server, which is closed then.
+        for _ in range(2):
+            client.list_topics(topic, _LEADERS_SECONDS)
+
+
+def as_kafka(partition: TopicPartition, offset: int | None = None) -> KafkaPartition:
+    """Return a partition, with an offset where there is one, in the client's type."""
+    if offset is None:
+        return KafkaPartition(partition.topic, partition.partition)
+    return KafkaPartition(partition.topic, partition.partition, offset)
+
+
+def as_offsets(offsets: Mapping[TopicPartition, Committed]) -> list[KafkaPartition]:
+    """Offsets to be committed, in the client's type."""
+    return [
+        KafkaPartition(at.topic, at.partition, committed.offset, committed.metadata)
+        for at, committed in offsets.items()
+    ]
+
+
+def from_kafka(partition: KafkaPartition) -> TopicPartition:
+    """Return a partition of the client in our type."""
+    return TopicPartition(partition.topic, partition.partition)
+
+
+class OwnerThread:
+    """The one thread that calls a Consumer, and the requests that wait for it.
+
+    A request made with `nested=False` (poll, close) never runs inside another one; all others are
+    also served while a poll has nothing to do or a rebalance callback waits for its listener.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._requests: queue.SimpleQueue[tuple[Callable[[], None], bool] | None] = queue.SimpleQueue()
+        self._deferred: deque[Callable[[], None]] = deque()
+        self._lock = threading.Lock()
+        self._stopped = False
+        # What is logged on it belongs to whoever made the client.
+        run = partial(copy_context().run, self._run)
+        self._thread = threading.Thread(target=run, name=name, daemon=True)
+        self._thread.start()
+
+    def call(self, work: Callable[[], T], *, nested: bool = True) -> "Future[T]":
+        """Run `work` on the thread; the future has its result."""
+        future: Future[T] = Future()
+
+        def run() -> None:
+            try:
+                result = work()
+            except BaseException as error:  # noqa: BLE001 - handed to the caller, all of it
+                future.set_exception(error)
+            else:
+                future.set_result(result)
+
+        with self._lock:
+            if self._stopped:
+                raise BusError("this client is closed")
+            self._requests.put((run, nested))
+        return future
+
+    async def run(self, work: Callable[[], T], *, nested: bool = True) -> T:
+        """`call`, awaited. Cancelling the caller does not stop the work."""
+        return await asyncio.shield(asyncio.wrap_future(self.call(work, nested=nested)))
+
+    def serve_waiting(self) -> None:
+        """Run the waiting requests that may be nested. Call it on the thread, within a request."""
+        while not self._requests.empty():
+            self._serve_one()
+
+    def serve_until(self, done: "Future[Any]") -> None:
+        """Run nested requests until `done`. Call it on the thread, within a callback."""
+        done.add_done_callback(lambda _: self._requests.put(None))
+        while not done.done():
+            self._serve_one()
+
+    def stop(self) -> None:
+        """End the thread after all earlier requests. Call it on the thread, within its last request."""
+        with self._lock:
+            self._stopped = True
+
+    def _serve_one(self) -> None:
+        request = self._requests.get()
+        if request is None:
+            return
+        run, nested = request
+        if nested:
+            run()
+        else:
+            self._deferred.append(run)
+
+    def _run(self) -> None:
+        while not self._stopped or self._deferred or not self._requests.empty():
+            if self._deferred:
+                self._deferred.popleft()()
+            elif (request := self._requests.get()) is not None:
+                request[0]()

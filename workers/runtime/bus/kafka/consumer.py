@@ -1,0 +1,335 @@
+"""A member of a consumer group on Kafka.
+
+confluent-kafka gates a Consumer across threads, so one thread owns it. Its callbacks are in `rebalances`.
+"""
+
+import asyncio
+import logging
+import struct
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from confluent_kafka import Consumer as Client
+from confluent_kafka import KafkaError, KafkaException, Message
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import BusError, ConvoyError, Fenced, Unavailable
+from codeconvoy.workers.runtime.bus.kafka.broker_check import BrokerCheck
+from codeconvoy.workers.runtime.bus.kafka.client import (
+    OwnerThread,
+    Settings,
+    as_bus_error,
+    as_kafka,
+    as_offsets,
+    as_record,
+    from_kafka,
+)
+from codeconvoy.workers.runtime.bus.kafka.member_state import MemberState
+from codeconvoy.workers.runtime.bus.kafka.rebalances import Rebalances
+from codeconvoy.workers.runtime.bus.kafka.retriable import is_retriable
+from codeconvoy.workers.runtime.bus.limits import check_limits
+from codeconvoy.workers.runtime.bus.protocol import (
+    Committed,
+    Consumer,
+    RebalanceListener,
+    Record,
+    TopicPartition,
+)
+
+_SLICE_SECONDS, _IDLE_SLICE_SECONDS = 0.02, 0.5
+"""The shortest and the longest wait for a record. It can't be interrupted, so other requests wait, too."""
+_IDLE_SHARE = 0.04
+"""Each wait costs CPU, so it grows to this share of the time since the last record."""
+_IDLE_POLL_SECONDS = 2.0
+"""A caller that polls for so long has no task in flight."""
+_LEAVE_SECONDS = 5.0
+_LEFT_OVER = 1_000
+"""Records that are fetched and dropped at a time while the member leaves."""
+_MOVED_ON = (
+    KafkaError.ILLEGAL_GENERATION,
+    KafkaError.UNKNOWN_MEMBER_ID,
+    KafkaError.REBALANCE_IN_PROGRESS,
+    KafkaError.STALE_MEMBER_EPOCH,
+    KafkaError.FENCED_MEMBER_EPOCH,
+)
+"""How the broker refuses the offsets of a member whose group has another generation by now."""
+
+logger = logging.getLogger(__name__)
+
+
+def generation(metadata: bytes) -> int:
+    """Return the generation in librdkafka's serialised group metadata (`CGMDv2:`, then an int32); -1 before
+    joining.
+
+    Raises:
+        BusError: another layout. Without the generation an unfenced commit could not be detected.
+    """
+    if not metadata.startswith(b"CGMDv2:") or len(metadata) < 11:
+        raise BusError("This librdkafka serialises group metadata in a way that codeconvoy does not know")
+    return int(struct.unpack_from("<i", metadata, 7)[0])
+
+
+def _refusal(error: KafkaError) -> ConvoyError:
+    """Return the error to raise for offsets that were not committed."""
+    if error.fatal():
+        return as_bus_error(error)
+    if error.code() in _MOVED_ON:
+        return Fenced(error.str())
+    return Unavailable("Kafka", f"offsets were not committed: {error.str()}", "They are committed later")
+
+
+class _Poll:
+    """One poll on its way. When its caller was cancelled, its records are kept for the next."""
+
+    abandoned = False
+
+
+class KafkaConsumer(Consumer):
+    """A member of a consumer group."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        topics: Sequence[str],
+        listener: RebalanceListener,
+        outlasts_outages: bool = False,
+    ) -> None:
+        self._owner = OwnerThread(f"kafka-{settings['client.id']}")
+        self._state = MemberState()
+        self._rebalances = Rebalances(
+            listener,
+            self._state,
+            self._owner,
+            is_leaving=lambda: self.is_closed or self._is_replacing,
+            keeps_lost=lambda: outlasts_outages and self._check.is_away,
+        )
+        self._outlasts_outages = outlasts_outages
+        self._is_classic = settings.get("group.protocol") != "consumer"
+        self._read_at = time.monotonic()
+        self.disconnects = 0
+        self._check = BrokerCheck(settings, topics[0])
+        self.is_closed = self._is_woken = False
+        self._is_replacing = False
+        self._settings, self._topics = settings, list(topics)
+        self._consumer = self._new_client()
+
+    def _new_client(self) -> Client:
+        client = Client({**self._settings, "error_cb": self._on_error})
+        # Subscribing only notes the topics; the group is joined in the first poll.
+        callbacks = self._rebalances
+        client.subscribe(
+            self._topics,
+            on_assign=callbacks.on_assign,
+            on_revoke=callbacks.on_revoke,
+            on_lost=callbacks.on_lost,
+        )
+        return client
+
+    @property
+    @override
+    def is_broker_away(self) -> bool:
+        return self._check.is_away
+
+    @override
+    async def poll(self, max_records: int, timeout: float) -> Sequence[Record]:
+        """Return the next records, first those that a cancelled poll had read."""
+        poll = _Poll()
+        future = self._owner.call(partial(self._poll, poll, max_records, timeout), nested=False)
+        try:
+            return await asyncio.shield(asyncio.wrap_future(future))
+        except asyncio.CancelledError:
+
+            def abandon() -> None:
+                poll.abandoned = True
+                if future.done() and future.exception() is None:
+                    self._state.held[:0] = future.result()
+
+            with suppress(BusError):  # closed meanwhile: nobody will poll again
+                self._owner.call(abandon)
+            raise
+
+    @override
+    def wakeup(self) -> None:
+        self._is_woken = True
+
+    @override
+    async def positions(self) -> Mapping[TopicPartition, int]:
+        return await self._owner.run(self._positions)
+
+    @override
+    async def lag(self) -> Mapping[TopicPartition, int]:
+        return await self._owner.run(self._lag)
+
+    @override
+    async def commit(self, offsets: Mapping[TopicPartition, Committed]) -> None:
+        check_limits((), offsets)
+        await self._owner.run(partial(self._commit, offsets, self._state.losses))
+
+    @override
+    async def seek(self, partition: TopicPartition, offset: int) -> None:
+        await self._owner.run(partial(self._seek, partition, offset))
+
+    @override
+    async def pause(self, partitions: Sequence[TopicPartition]) -> None:
+        await self._owner.run(lambda: self._consumer.pause([as_kafka(one) for one in partitions]))
+
+    @override
+    async def resume(self, partitions: Sequence[TopicPartition]) -> None:
+        await self._owner.run(lambda: self._consumer.resume([as_kafka(one) for one in partitions]))
+
+    @override
+    async def close(self) -> None:
+        if not self.is_closed:
+            self.is_closed = True
+            await self._owner.run(self._close, nested=False)
+
+    # All below runs on the owner's thread.
+
+    def _poll(self, poll: _Poll, max_records: int, timeout: float) -> list[Record]:
+        deadline = time.monotonic() + timeout
+        while not (poll.abandoned or self._state.failure or self._state.held):
+            now = time.monotonic()
+            most = min(max(_SLICE_SECONDS, _IDLE_SHARE * (now - self._read_at)), _IDLE_SLICE_SECONDS)
+            self._fetch(max_records, min(most, max(0.0, deadline - now)))
+            self._owner.serve_waiting()
+            if self._is_woken:
+                self._is_woken = False
+                break
+            if time.monotonic() >= deadline:
+                self._check_broker(timeout)
+                break
+        if self._state.held:
+            self._check.note_answer()
+        self._rebalances.expire_set_aside(lambda: not self._is_classic and self._is_member())
+        if self._state.failure:
+            raise self._state.failure
+        if poll.abandoned:
+            return []
+        ready, self._state.held = self._state.held[:max_records], self._state.held[max_records:]
+        return ready
+
+    def _check_broker(self, timeout: float) -> None:
+        if self._state.held:  # the question would wait behind the pending fetch, and the records with it
+            return
+        # Tasks in flight survive an outage only if it is noticed before the session ends.
+        has_tasks = self._outlasts_outages and timeout < _IDLE_POLL_SECONDS
+        gone = self._check.find_failure(self._consumer, has_tasks or self.disconnects > 0)
+        if gone is not None and self._outlasts_outages:
+            logger.warning("replacing a client that no longer reaches the broker: %s", gone.str())
+            self._replace_client()
+        elif gone is not None:
+            self._state.fail(as_bus_error(gone))
+
+    def _replace_client(self) -> None:
+        """Join the group with a new client. The listener loses its partitions, but not its running tasks."""
+        self._rebalances.lose_all()
+        self._is_replacing = True
+        try:
+            self._state.attempt(self._leave)
+            self._consumer.close()
+        finally:
+            self._consumer, self._is_replacing = self._new_client(), False
+        self._check.note_answer()
+
+    def _fetch(self, max_records: int, seconds: float) -> None:
+        """Fetch records, waiting at most `seconds` for the first. consume() would wait
+        until its batch is full, so only the first one is waited for."""
+        messages = self._consumer.consume(1, seconds)
+        if not messages:
+            return
+        self._read_at = time.monotonic()
+        # A rebalance in the second call voids what the first one brought.
+        epochs = dict(self._state.epochs)
+        if max_records > 1:
+            messages += self._consumer.consume(max_records - 1, 0.0)
+        for index, message in enumerate(messages):
+            if (error := message.error()) is not None:
+                self._note_error(error, message)
+                continue
+            record = as_record(message)
+            if index or self._state.epochs.get(record.at) == epochs.get(record.at):
+                self._state.held.append(record)
+
+    def _note_error(self, error: KafkaError, message: Message) -> None:
+        # After _MAX_POLL_EXCEEDED `lost` is called, and the next poll joins the group again.
+        if not is_retriable(error) and error.code() != KafkaError._MAX_POLL_EXCEEDED:
+            at = f" ({message.topic()}-{message.partition()})" if message.topic() else ""
+            found = as_bus_error(error)
+            self._state.failure = type(found)(f"{found}{at}")
+
+    def _on_error(self, error: KafkaError) -> None:
+        # All else the client gets over by itself, or it comes as a message's error.
+        if error.code() == KafkaError._AUTHENTICATION:
+            self._state.failure = as_bus_error(error)
+        elif error.code() in (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN):
+            self.disconnects += 1
+
+    def _commit(self, offsets: Mapping[TopicPartition, Committed], losses: int) -> None:
+        # The broker checks whether somebody is a member, not what is assigned to it; and of a group without
+        # members it takes offsets from anybody. A partition may have been taken away and given back while
+        # this call waited for the thread: its offsets are those of the earlier assignment.
+        if losses != self._state.losses or not offsets.keys() <= self._state.starts.keys():
+            raise Fenced("a partition was taken away from this consumer")
+        if generation(self._consumer.consumer_group_metadata()) < 0:
+            raise Fenced("this consumer is not in its group")
+        for at, committed in offsets.items():
+            self._state.sent[at].add(committed)
+        try:
+            answers = self._consumer.commit(offsets=as_offsets(offsets), asynchronous=False) or ()
+        except KafkaException as error:
+            raise _refusal(error.args[0]) from error
+        for answer in answers:
+            if answer.error is not None:
+                raise _refusal(answer.error)
+        self._state.sent.update((at, {committed}) for at, committed in offsets.items())
+
+    def _positions(self) -> dict[TopicPartition, int]:
+        assigned = [as_kafka(partition) for partition in self._state.starts]
+        result = {}
+        for known in self._consumer.position(assigned) if assigned else ():
+            at = from_kafka(known)
+            result[at] = max(known.offset, self._state.starts[at])
+        for record in reversed(self._state.held):
+            result[record.at] = record.offset
+        return result
+
+    def _lag(self) -> dict[TopicPartition, int]:
+        lag = {}
+        for at, position in self._positions().items():
+            _, high = self._consumer.get_watermark_offsets(as_kafka(at), cached=True)
+            lag[at] = max(0, high - position)
+        return lag
+
+    def _seek(self, partition: TopicPartition, offset: int) -> None:
+        if partition in self._state.away:
+            self._state.away[partition] = offset
+            return
+        if partition not in self._state.starts:
+            raise BusError(f"{partition} is not assigned")
+        self._state.start_at({partition: offset})
+        self._consumer.seek(as_kafka(partition, offset))
+
+    def _leave(self) -> None:
+        """Leave the group before the client is closed. One that is closed during a rebalance answers no
+        question of its callbacks, and may then wait for ever (librdkafka 2.16, its issue 4884)."""
+        deadline = time.monotonic() + _LEAVE_SECONDS
+        self._consumer.unsubscribe()  # at the end of a rebalance
+        while self._is_member() and time.monotonic() < deadline:
+            self._consumer.consume(_LEFT_OVER, _SLICE_SECONDS)
+
+    def _is_member(self) -> bool:
+        if self._is_classic:
+            return bool(self._consumer.memberid())
+        return generation(self._consumer.consumer_group_metadata()) > 0
+
+    def _close(self) -> None:
+        before = self._state.failure
+        try:
+            self._state.attempt(self._leave)
+            self._consumer.close()
+        finally:
+            self._owner.stop()
+        if self._state.failure is not before and self._state.failure is not None:
+            raise self._state.failure

@@ -1,0 +1,73 @@
+"""Decodes the records of a log, each under its own key.
+
+A log's records are folded under their keys. One that is about another workspace, file or job than its key
+says would be folded into a stranger's state: it is as unreadable as garbage.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Generic, TypeVar
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.errors import Flaw, Undecodable
+from codeconvoy.schemas.events import Event
+from codeconvoy.schemas.job_facts import JobFact
+from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
+from codeconvoy.schemas.topics import file_key
+from codeconvoy.workers.runtime.bus.protocol import Record
+
+R = TypeVar("R", ProposalRecord, StoredResult, Event, JobFact)
+
+
+def decoded(codec: Codec, record: Record, kind: type[R]) -> R:
+    """Return the typed value of a record.
+
+    Raises:
+        Undecodable: its bytes are not one record of this kind, or it has another's key.
+    """
+    value = codec.decode(record.value, kind)
+    own = key_of(value)
+    if own != record.key:
+        raise Undecodable(Flaw.WRONG_TYPES, f"its key is {record.key[:200]!r}, and it is about {own[:200]!r}")
+    return value
+
+
+class ReadAhead(Generic[R]):
+    """Decodes each record of a batch once, for a fold that looks at the batch before it folds it."""
+
+    def __init__(self, codec: Codec, kind: type[R]) -> None:
+        self._codec = codec
+        self._kind: type[R] = kind
+        self._values: dict[tuple[str, bytes], R] = {}
+        self._is_folding = False
+
+    def peek(self, records: Iterable[Record]) -> Iterator[R]:
+        """Yield the values of the records that can be decoded."""
+        if self._is_folding:  # a new batch: drop what a stopped partition has left of the last one
+            self._values, self._is_folding = {}, False
+        for record in records:
+            with suppress(Undecodable):
+                value = self._values[record.key, record.value] = decoded(self._codec, record, self._kind)
+                yield value
+
+    def take(self, record: Record) -> R:
+        """Return the value of a record, and forget it.
+
+        Raises:
+            Undecodable: as for `decoded`.
+        """
+        self._is_folding = True
+        return self._values.pop((record.key, record.value), None) or decoded(self._codec, record, self._kind)
+
+
+def key_of(value: ProposalRecord | StoredResult | Event | JobFact) -> str:
+    """Return the key under which a record is written."""
+    match value:
+        case ProposalRecord(workspace=workspace):
+            return workspace
+        case StoredResult(proposal=proposal):
+            return proposal.task_id
+        case Event(workspace=workspace, file_path=path):
+            return file_key(workspace, path)
+        case JobFact(job_id=job_id):
+            return job_id

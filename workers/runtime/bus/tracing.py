@@ -1,0 +1,223 @@
+"""Trace context in the headers of records (W3C), and the spans of a process.
+
+The W3C trace context travels with every record: what is written because of a record belongs to the
+record's trace. Where work takes time (a task, a model call, a merge, a write) a span is told, and what
+comes of the work hangs below it. Without a tracer nothing is told, and contexts only pass through.
+
+Spans name jobs, tasks and paths. What is in files, prompts and replies stays out of them, and so do the
+texts of errors, which may quote it.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+
+from msgspec.structs import replace
+from opentelemetry.context import Context
+from opentelemetry.trace import (
+    INVALID_SPAN,
+    Span,
+    SpanKind,
+    StatusCode,
+    Tracer,
+    get_current_span,
+    use_span,
+)
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+
+TRACEPARENT = "traceparent"
+TRACESTATE = "tracestate"
+MAX_HEADER_BYTES = 512
+"""The size limit of either header. A longer one counts as absent."""
+
+Headers = Mapping[str, bytes]
+Attributes = Mapping[str, str | int | float | bool | Sequence[str]]
+
+_W3C = TraceContextTextMapPropagator()
+_NOWHERE: Headers = {}
+_NOTHING = nullcontext(INVALID_SPAN)
+
+
+# Contexts in headers --------------------------------------------------------------------------------
+
+
+def context_in(headers: Headers) -> Headers:
+    """Return the trace context among the headers of a record; empty where there is none, or a malformed
+    one."""
+    return _written(_read(headers)) if TRACEPARENT in headers else _NOWHERE
+
+
+def carried(outputs: Sequence[Outgoing], context: Headers) -> Sequence[Outgoing]:
+    """Return the outputs with this trace context, but for those that have one."""
+    if not context:
+        return outputs
+    return [
+        output if TRACEPARENT in output.headers else replace(output, headers={**output.headers, **context})
+        for output in outputs
+    ]
+
+
+def trace_of(context: Headers) -> bytes:
+    """Return the trace id (in hexadecimal) of a result of `context_in`; empty if that is empty."""
+    return context.get(TRACEPARENT, b"")[3:35]
+
+
+def _read(headers: Headers) -> Context:
+    """Return the context in the headers, or the empty one if they hold none."""
+    found = {name: headers[name] for name in (TRACEPARENT, TRACESTATE) if name in headers}
+    return _W3C.extract(
+        {name: value.decode("latin-1") for name, value in found.items() if len(value) <= MAX_HEADER_BYTES},
+        Context(),
+    )
+
+
+def _written(context: Context | None) -> Headers:
+    """Return a context as headers; empty where it is of no trace. None: the current one."""
+    written: dict[str, str] = {}
+    _W3C.inject(written, context)
+    return {name: value.encode() for name, value in written.items()}
+
+
+# Spans ----------------------------------------------------------------------------------------------
+
+
+def _name_of(error: BaseException) -> str:
+    return type(error).__name__
+
+
+class Tracing:
+    """Records OpenTelemetry spans, in the traces of the records that a process reads."""
+
+    def __init__(self, tracer: Tracer | None = None) -> None:
+        """Without a tracer, nothing is recorded."""
+        self._tracer = tracer
+
+    def within(self, headers: Headers) -> AbstractContextManager[Span]:
+        """Make the span in these headers the parent of the spans inside the block."""
+        if self._tracer is None or TRACEPARENT not in headers:
+            return _NOTHING
+        return use_span(
+            get_current_span(_read(headers)), record_exception=False, set_status_on_exception=False
+        )
+
+    def begin(
+        self, name: str, headers: Headers, kind: SpanKind, attributes: Attributes
+    ) -> AbstractContextManager[Span]:
+        """Open a span below the one in these headers, or the first one of a new trace."""
+        if self._tracer is None:
+            return _NOTHING
+        return _told(self._tracer, name, _read(headers), kind, attributes)
+
+    def span(
+        self,
+        name: str,
+        attributes: Attributes,
+        kind: SpanKind = SpanKind.INTERNAL,
+        error_of: Callable[[BaseException], str] = _name_of,
+    ) -> AbstractContextManager[Span]:
+        """Open a span below the current one. `error_of` names the kind of an error that ends it. Without a
+        current span nothing is recorded, so a fold that is repeated without outputs records nothing twice."""
+        if self._tracer is None or not get_current_span().get_span_context().is_valid:
+            return _NOTHING
+        return _told(self._tracer, name, None, kind, attributes, error_of=error_of)
+
+    def event(self, name: str, attributes: Attributes) -> None:
+        """Something that has happened in the current span."""
+        if self._tracer is not None:
+            get_current_span().add_event(name, attributes)
+
+    def note(self, attributes: Attributes) -> None:
+        """Add attributes to the current span."""
+        if self._tracer is not None:
+            get_current_span().set_attributes(attributes)
+
+    def fail(self, error: str) -> None:
+        """Mark the current span as failed."""
+        if self._tracer is not None:
+            _fail(get_current_span(), error)
+
+    def stamped(self, outputs: Sequence[Outgoing], cause: Headers = _NOWHERE) -> Sequence[Outgoing]:
+        """Return the outputs with the context of the current span. Where there is none: with that of `cause`,
+        the headers of the record because of which they are written."""
+        current = _written(None) if self._tracer is not None else _NOWHERE
+        return carried(outputs, current or context_in(cause))
+
+    # What the engines tell
+
+    def task(self, record: Record, group: str, deliveries: int) -> AbstractContextManager[Span]:
+        """Open the span of one try of a task. `describe` names the task once its record has been read."""
+        if self._tracer is None:
+            return _NOTHING
+        attributes: Attributes = {
+            "messaging.system": "kafka",
+            "messaging.operation.name": "process",
+            "messaging.operation.type": "process",
+            "messaging.destination.name": record.topic,
+            "messaging.destination.partition.id": str(record.partition),
+            "messaging.kafka.offset": record.offset,
+            "messaging.consumer.group.name": group,
+            "convoy.task.deliveries": deliveries,
+        }
+        return self.begin("convoy.task", record.headers, SpanKind.CONSUMER, attributes)
+
+    def describe(self, task: Task) -> None:
+        """Name the task in the current span."""
+        if self._tracer is None:
+            return
+        span = get_current_span()
+        span.update_name(f"convoy.task {task.role}")
+        span.set_attributes(
+            {
+                "convoy.job.id": task.job_id,
+                "convoy.task.id": task.task_id,
+                "convoy.task.round": task.round,
+                "convoy.task.role": task.role,
+                "convoy.task.kind": type(task.work).__name__,
+                "convoy.task.path": task.path,
+            }
+        )
+
+    def write(self, group: str, outputs: Sequence[Outgoing]) -> AbstractContextManager[Span]:
+        """Open the span for writing a task's outputs, below the task's span."""
+        if self._tracer is None or not outputs:
+            return _NOTHING
+        attributes: Attributes = {
+            "messaging.system": "kafka",
+            "messaging.operation.name": "send",
+            "messaging.operation.type": "send",
+            "messaging.batch.message_count": len(outputs),
+            "messaging.consumer.group.name": group,
+            "convoy.write.topics": sorted({output.topic for output in outputs}),
+        }
+        return self.begin("convoy.write", outputs[0].headers, SpanKind.PRODUCER, attributes)
+
+
+OFF = Tracing()
+"""The tracing that records nothing."""
+
+
+@contextmanager
+def _told(
+    tracer: Tracer,
+    name: str,
+    parent: Context | None,
+    kind: SpanKind,
+    attributes: Attributes,
+    error_of: Callable[[BaseException], str] = _name_of,
+) -> Iterator[Span]:
+    """Open a span that is the current one inside. An error marks it by its kind, not by its text."""
+    span = tracer.start_span(name, parent, kind, attributes)
+    with use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
+        try:
+            yield span
+        except (Exception, asyncio.CancelledError) as error:
+            _fail(span, error_of(error))
+            raise
+
+
+def _fail(span: Span, error: str) -> None:
+    span.set_status(StatusCode.ERROR)
+    span.set_attribute("error.type", error)

@@ -1,0 +1,84 @@
+"""Commits the offsets of a pool engine's finished tasks, once a beat.
+
+A task is done when its outputs are on the log. If the offsets of a beat are not committed, the next beat
+commits them; after a crash the tasks are begun again, and find that they are done.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from codeconvoy.schemas.errors import Fenced, Unavailable
+from codeconvoy.workers.runtime.bus.protocol import Committed, TopicPartition
+from codeconvoy.workers.runtime.engine.crash_counts import At, Attempts
+from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery
+
+logger = logging.getLogger(__name__)
+
+
+class Committer:
+    """Offsets that are not committed yet, and notes of starts that are over."""
+
+    def __init__(
+        self,
+        assigned: Mapping[int, Assignment],
+        attempts: Attempts,
+        beat_seconds: float,
+        commit: Callable[[Mapping[TopicPartition, Committed]], Awaitable[None]],
+    ) -> None:
+        self._commit = commit
+        self._assigned, self._attempts, self._beat = assigned, attempts, beat_seconds
+        self._moved: set[int] = set()
+        """Partitions whose offsets have moved."""
+        self._ended: list[At] = []
+        self._something = asyncio.Event()
+        self._turn = asyncio.Lock()
+        self._is_refused = False
+
+    def done(self, delivery: Delivery) -> None:
+        """Note that a task's outputs are on the log."""
+        delivery.assignment.offsets.finish([delivery.record.offset])
+        self._ended.append(delivery.at)
+        self.touch(delivery.record.partition)
+
+    def touch(self, partition: int) -> None:
+        """Note that the offsets of a partition have moved."""
+        self._moved.add(partition)
+        self._something.set()
+
+    async def run(self) -> None:
+        """Commit the offsets that have moved, at most once a beat, until cancelled."""
+        while True:
+            await self._something.wait()
+            self._something.clear()
+            await self.commit()
+            await asyncio.sleep(self._beat)
+
+    async def commit(self) -> None:
+        """Commit the offsets that have moved.
+
+        Raises:
+            BusError: the client is of no use any more.
+        """
+        async with self._turn:
+            moved, ended = self._moved & self._assigned.keys(), self._ended
+            self._moved, self._ended = set(), []
+            owned = [self._assigned[number] for number in moved]
+            try:
+                if owned:
+                    await self._commit({one.at: one.offsets.point() for one in owned})
+                    self._is_refused = False
+            except (Fenced, Unavailable) as refused:
+                if not self._is_refused:  # it is tried each beat
+                    logger.info("offsets are committed later: %s", refused)
+                self._is_refused = True
+                for number in moved:
+                    self.touch(number)
+            await self.strike_out(ended)
+
+    async def strike_out(self, ended: Sequence[At]) -> None:
+        """Forget the starts of these. If that can't be done, they run apart once for nothing."""
+        try:
+            await self._attempts.strike_out(ended)
+        except Unavailable as away:
+            logger.warning("%s tasks stay noted as begun: %s", len(ended), away)

@@ -1,0 +1,116 @@
+"""The offsets of a partition that are done, and how they are stored in a commit's metadata.
+
+Tasks end out of order. What is committed is the lowest offset that is not done, and in the commit's
+metadata the done ones above it, so that after a crash only what was in flight is repeated:
+
+    v1:<crc32, hex>:<base, decimal>:<bitmap, base64>     bit i: offset base + i is done
+
+The map carries its own base, for a commit without metadata may have come later. It stays under
+Kafka's 4,096 characters by construction: offsets `MAX_SPAN` or more above the base are left out of
+it, and the engine reads no further once a partition spans half of that.
+"""
+
+import base64
+import binascii
+import zlib
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+from codeconvoy.workers.runtime.bus.protocol import Committed
+
+MAX_SPAN = 16_000
+"""Offsets above the base that a map may speak of: at most 2,701 characters."""
+_VERSION = "v1"
+
+
+@dataclass(slots=True)
+class Offsets:
+    """The offsets of one partition since its assignment."""
+
+    base: int
+    """The lowest offset that is not done."""
+    read_to: int = 0
+    """Everything below this was read; offsets below it that were not begun hold no record."""
+    done: set[int] = field(default_factory=set)
+    """Done ones above the base."""
+    open: dict[int, None] = field(default_factory=dict)
+    """Begun, not done. Ascending: records are read in order, and dropped ones keep their places."""
+    dropped: set[int] = field(default_factory=set)
+    """Open offsets whose records were dropped, and will be read again."""
+
+    def begin(self, offset: int) -> bool:
+        """Open an offset. Return False if it was done before a crash, or its record is already held."""
+        self.read_to = max(self.read_to, offset + 1)
+        if offset in self.dropped:
+            self.dropped.discard(offset)
+            return True
+        if offset < self.base or offset in self.done or offset in self.open:
+            return False
+        self.open[offset] = None
+        return True
+
+    def drop(self, offset: int) -> None:
+        """Give an open offset back: it is not done, and will be read again."""
+        self.dropped.add(offset)
+
+    def read_again(self, offset: int) -> None:
+        """This offset was skipped, and reading goes on behind it."""
+        self.finish([offset])
+        self.read_to = offset + 1
+
+    def point(self) -> Committed:
+        """Return the offset and metadata to commit."""
+        self.finish(())  # what an earlier process has done may have been read since
+        return Committed(self.base, encode(self.base, self.done))
+
+    def finish(self, offsets: Collection[int]) -> None:
+        """Mark these offsets as done."""
+        for offset in offsets:
+            self.open.pop(offset, None)
+        self.dropped.difference_update(offsets)
+        self.done.update(offsets)
+        lowest = next(iter(self.open), self.read_to)
+        if lowest > self.base:
+            self.base = lowest
+            self.done = {one for one in self.done if one >= lowest}
+
+    @property
+    def in_hand(self) -> int:
+        """How many were begun and are not done."""
+        return len(self.open) - len(self.dropped)
+
+    @property
+    def is_stretched(self) -> bool:
+        """Whether so many records were read above the base that reading has to pause."""
+        return self.read_to - self.base >= MAX_SPAN // 2
+
+
+def encode(base: int, done: Collection[int]) -> str:
+    """Return the metadata that names these done offsets above the base; empty where there are none."""
+    bits = [offset - base for offset in done if offset - base < MAX_SPAN]
+    if not bits:
+        return ""
+    bitmap = bytearray(max(bits) // 8 + 1)
+    for bit in bits:
+        bitmap[bit // 8] |= 1 << bit % 8
+    body = f"{base}:{base64.b64encode(bytes(bitmap)).decode()}"
+    return f"{_VERSION}:{zlib.crc32(body.encode()):08x}:{body}"
+
+
+def decode(offset: int, metadata: str) -> set[int]:
+    """Return the done offsets that a commit names, at or above its offset. Metadata that is of another
+    version, damaged, or somebody else's names none: the tasks are repeated, never skipped."""
+    version, _, rest = metadata.partition(":")
+    checksum, _, body = rest.partition(":")
+    base, _, bitmap = body.partition(":")
+    if version != _VERSION or checksum != f"{zlib.crc32(body.encode()):08x}":
+        return set()
+    if not (base.isascii() and base.isdigit()):
+        return set()
+    try:
+        raw = base64.b64decode(bitmap, validate=True)
+    except binascii.Error:
+        return set()
+    first = int(base)
+    found = {first + 8 * i + bit for i, byte in enumerate(raw) for bit in range(8) if byte >> bit & 1}
+    return {one for one in found if one >= offset}

@@ -1,0 +1,110 @@
+"""The declaration of a fold for the fold engine, and the engine's limits."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Generic, Protocol, TypeVar
+
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.store.reads import ReadFields
+
+S = TypeVar("S")
+Followed = TypeVar("Followed", contravariant=True)
+
+Changes = Mapping[int, Mapping[str, tuple[S | None, S]]]
+"""States by partition and key, before and after."""
+
+
+class Observer(Protocol[Followed]):
+    """Follows the states of a fold engine. Must not raise: what it is given is stored already."""
+
+    async def stored(self, changes: Changes[Followed]) -> None:
+        """Take states that are in the store now. Each change is given once at most: none that is folded in
+        silence, and none if the process dies in between. A state without one before has waited since its
+        partition was assigned."""
+        ...
+
+    def revoked(self, partition: int) -> None:
+        """Forget a partition that this process no longer owns."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted(Generic[S]):
+    """The input of the next fold under one key."""
+
+    state: S | None
+    """The state in memory, if there is one."""
+    records: Sequence[Record]
+    """The records that are folded next. None: only its wait has run out."""
+
+
+class FoldConsumer(Protocol[S]):
+    """The declaration of a fold. It does no IO and reads no clock."""
+
+    name: str
+    topic: str
+
+    def empty(self, key: str) -> S:
+        """Return the state of a key that was never seen."""
+        ...
+
+    async def load(self, wanted: Mapping[str, Wanted[S]], read: ReadFields) -> Mapping[str, S]:
+        """Read what is missing in memory, by key of one partition. A state may be loaded in parts, as far as
+        its records need it. Keys of which nothing was missing are left out."""
+        ...
+
+    def dump(self, key: str, before: S | None, after: S) -> Mapping[str, bytes | None]:
+        """Return the fields that differ between two states (None: to be deleted)."""
+        ...
+
+    def weigh(self, state: S) -> int:
+        """About how many bytes a state takes in memory, at a cost that does not depend on its size."""
+        ...
+
+    def step(self, state: S, record: Record, now: int) -> tuple[S, Sequence[Outgoing]]:
+        """Return the state after a record, and the records to write because of it. `now` (milliseconds since
+        the epoch) may only be used to set the deadline of another consumer.
+
+        Raises:
+            Undecodable: the record can't be read.
+        """
+        ...
+
+    def wait(self, state: S) -> int | None:
+        """Return when (milliseconds since the epoch) `due` is to be asked for this state."""
+        ...
+
+    def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
+        """Facts about waits that have run out. They change nothing until they are folded."""
+        ...
+
+
+def not_loaded(wanted: Mapping[str, Wanted[S]]) -> Sequence[str]:
+    """Return the keys without a state in memory: what a consumer reads that loads its states whole."""
+    return [key for key, one in wanted.items() if one.state is None]
+
+
+@dataclass(frozen=True, slots=True)
+class FoldLimits:
+    """Sizes and times of the loop."""
+
+    batch: int = 2_000
+    poll_seconds: float = 0.5
+    rest: float = 3.0
+    """Pause after a batch, in units of the time that it took: what comes meanwhile goes together."""
+    beat_seconds: float = 0.03
+    """No pause is longer than until so long after the beginning of the batch."""
+    states: int = 50_000
+    """States kept in memory between two batches: more than the files of a large repository."""
+    state_bytes: int = 2**28
+    """Approximate memory limit of the cached states."""
+    observed_at_once: int = 100
+    """Waiting states that the observer is given in one tick after an assignment."""
+    resend_seconds: float = 60.0
+    """Outputs of so long before are written again if a broker may have lost them."""
+    report_again_seconds: float = 30.0
+    """Write the fact about an expired wait again if it has not come back after this time."""
+    tick_seconds: float = 1.0
+    skip_check_seconds: float = 2.0
+    idle_seconds: float = 4.0
+    """After this time without work, the engine ticks only this often. A record still wakes it at once."""

@@ -1,0 +1,87 @@
+"""The state of one partition in the fold engine, and of one turn of its loop."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Generic, TypeVar
+
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
+from codeconvoy.workers.runtime.engine.recent_outputs import RecentOutputs
+
+S = TypeVar("S")
+
+DUE = "!due:"
+"""The prefix of the fields that hold the deadlines of waiting states."""
+LAST = "!last"
+"""The field with the offset and the timestamp of the record that was folded last."""
+
+
+@dataclass(slots=True)
+class Partition:
+    """A partition that this process owns."""
+
+    at: TopicPartition
+    position: int
+    """M: the next offset to fold, as stored."""
+    live_from: int
+    """N as it was at assignment: the outputs of earlier records are on the log."""
+    recent: RecentOutputs
+    resend: Sequence[str] = ()
+    """Stored fields whose outputs are still to be written again: a broker may have lost them."""
+    last: tuple[int, int] | None = None
+    """Offset and timestamp of the record that was folded last before the assignment."""
+    is_marked: bool = False
+    """The stored state is marked as live: it is at N or later."""
+    due: dict[str, int] = field(default_factory=dict)
+    """The deadlines of waiting states, by key."""
+    reported: dict[str, tuple[int, float]] = field(default_factory=dict)
+    """Waits whose fact has not come back yet, with the time when it was written."""
+    stopped_at: int | None = None
+    unobserved: Sequence[str] | None = None
+    """Keys of waiting states that the observer is still to be given; None: the partition is not live yet."""
+
+    def take_over(self, name: str, value: bytes) -> None:
+        """Load a field that the last owner has stored."""
+        if name.startswith(DUE):
+            self.due[name.removeprefix(DUE)] = int(value)
+        elif name.startswith(SENT):
+            self.recent.take_over(name, value)
+            self.resend = self.recent.fields
+        elif name == LAST:
+            offset, _, timestamp = value.decode().partition(":")
+            self.last = int(offset), int(timestamp)
+
+    def is_replaced(self, record: Record) -> bool:
+        """Whether a record that is read again is another than the one that was folded at its offset."""
+        return self.last is not None and record.offset == self.last[0] and record.timestamp != self.last[1]
+
+    def is_reported(self, key: str, when: int, since: float) -> bool:
+        """Whether a wait was reported since then. The broker may have lost a fact that does not come back."""
+        reported, at = self.reported.get(key, (None, 0.0))
+        return reported == when and at > since
+
+    def note_wait(self, key: str, when: int | None) -> dict[str, bytes | None]:
+        """Note until when a state waits. The field that has to be stored, if that is new."""
+        if when == self.due.get(key):
+            return {}
+        if when is None:
+            del self.due[key]
+            return {DUE + key: None}
+        self.due[key] = when
+        return {DUE + key: str(when).encode()}
+
+
+@dataclass(slots=True)
+class Batch(Generic[S]):
+    """The states and outputs that one turn produces on one partition."""
+
+    position: int
+    """The next M."""
+    states: dict[str, S] = field(default_factory=dict)
+    before: dict[str, S] = field(default_factory=dict)
+    outputs: list[Outgoing] = field(default_factory=list)
+    again: list[Outgoing] = field(default_factory=list)
+    """Outputs that were written before, and are written once more."""
+    records: int = 0
+    last: Record | None = None
+    """The record that was folded last."""

@@ -1,0 +1,170 @@
+"""Loads the states of a fold engine from the store, caches them, and stores them again."""
+
+import asyncio
+import logging
+import uuid
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+from typing import Generic, TypeVar
+
+import msgspec
+
+from codeconvoy.schemas.errors import PartitionLost, TornState
+from codeconvoy.workers.runtime.bus.protocol import Committed, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLimits, Observer, Wanted
+from codeconvoy.workers.runtime.engine.fold_partition import LAST, Batch, Partition
+from codeconvoy.workers.runtime.engine.recent_outputs import RecentOutputs
+from codeconvoy.workers.runtime.engine.start_offsets import readable, watermarks
+from codeconvoy.workers.runtime.engine.state_cache import StateCache
+from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore, Write
+from codeconvoy.workers.runtime.store.reads import in_parts
+
+S = TypeVar("S")
+
+logger = logging.getLogger(__name__)
+
+
+class FoldStates(Generic[S]):
+    """The partitions that one fold engine owns, with their states. M and N are as in `fold_engine`."""
+
+    def __init__(
+        self,
+        fold: FoldConsumer[S],
+        context: EngineContext,
+        store: StateStore,
+        limits: FoldLimits,
+        observer: Observer[S] | None,
+    ) -> None:
+        self._fold, self._context, self._store = fold, context, store
+        self._limits, self._observer = limits, observer
+        self._owner = f"{context.instance}/{uuid.uuid4().hex[:12]}"
+        self._cache = StateCache[S](limits.states, limits.state_bytes, fold.weigh)
+        self.partitions: dict[int, Partition] = {}
+
+    async def take(
+        self, committed: Mapping[TopicPartition, Committed | None]
+    ) -> Mapping[TopicPartition, int]:
+        """Take the partitions at M, and return the offsets to read from."""
+        starts = {at: await self._store.take(at.partition, self._owner) for at in committed}
+        limits = await watermarks(self._context.bus, committed)  # later: the last owner might be ahead
+        for at, offsets in committed.items():
+            position, (_, end) = starts[at], limits[at]
+            if position > end:
+                logger.warning(
+                    "%s/%s: the broker has lost offsets %s to %s", at.topic, at.partition, end, position
+                )
+                # The state holds records that are on no log any more, so it is folded again.
+                await self.discard(at.partition)
+                starts[at] = position = await self._store.take(at.partition, self._owner)
+            live_from = max(min(offsets.offset, end) if offsets else 0, position)
+            partition = Partition(at, position, live_from, RecentOutputs(self._limits.resend_seconds))
+            async for name, value in self._store.scan(at.partition, "!"):
+                partition.take_over(name, value)
+            if partition.last is not None and partition.last[0] >= limits[at][0]:
+                starts[at] = partition.last[0]  # read again, to check that it is still the same
+            self.forget(at.partition)
+            self.partitions[at.partition] = partition
+            logger.info("assigned %s/%s from %s, live at %s", at.topic, at.partition, position, live_from)
+        return readable(starts, limits)
+
+    def forget(self, number: int) -> None:
+        """Drop the cached states of a partition, also the observer's."""
+        self._cache.forget(number)
+        if self._observer is not None:
+            self._observer.revoked(number)
+
+    async def discard(self, number: int) -> None:
+        """Delete the stored states of a partition, so that its log is folded again."""
+        await self._store.discard(number, self._owner)
+
+    def loaded(self, partition: Partition, key: str) -> S:
+        """Return a state that `load` was asked for since the last `store`."""
+        return self._cache[partition.at.partition, key]
+
+    async def load(self, partition: Partition, records: Mapping[str, Sequence[Record]]) -> None:
+        """Load the states that these records need, by key.
+
+        Raises:
+            PartitionLost: the stored states are damaged, or another process has taken them.
+        """
+        number = partition.at.partition
+        wanted = {key: Wanted(self._cache.get((number, key)), some) for key, some in records.items()}
+        try:
+            states = await self._fold.load(wanted, in_parts(partial(self.read, partition)))
+        except (TornState, msgspec.DecodeError) as damage:
+            await self.discard(number)
+            raise PartitionLost(f"partition {number}: {damage}") from damage
+        for key, state in states.items():
+            self._cache[number, key] = state
+
+    async def read(self, partition: Partition, fields: Sequence[str]) -> Sequence[bytes | None]:
+        """Read stored fields, and check that they are this process's own."""
+        loaded = await self._store.load(partition.at.partition, fields)
+        if (loaded.offset, loaded.owner) != (partition.position, self._owner):
+            raise PartitionLost(
+                f"{partition.at}: the state is at {loaded.offset} of {loaded.owner!r}, "
+                f"this process is at {partition.position}"
+            )
+        return loaded.fields
+
+    async def check_idle(self, busy: Collection[int]) -> None:
+        """Check that the other partitions still have their states. Nobody else would notice a loss, and
+        readers would wait for ever."""
+        await asyncio.gather(
+            *(self._check(one) for number, one in self.partitions.items() if number not in busy)
+        )
+
+    async def _check(self, partition: Partition) -> None:
+        (mark,) = await self.read(partition, (LIVE,))
+        if partition.is_marked and mark is None:  # Redis came back from a snapshot of an earlier moment
+            raise PartitionLost(f"{partition.at}: its state is not live any more")
+
+    async def store(self, batches: Mapping[int, Batch[S]]) -> None:
+        """Store the states and the next offsets in one request, and then give the changes to the observer."""
+        writes = [
+            Write(number, self.partitions[number].position, batch.position, self._changes(number, batch))
+            for number, batch in batches.items()
+        ]
+        if writes:
+            await self._store.commit(self._owner, writes)
+        changed: dict[int, dict[str, tuple[S | None, S]]] = {}
+        for number, batch in batches.items():
+            partition = self.partitions[number]
+            if partition.position >= partition.live_from:
+                changed[number] = {key: (batch.before[key], state) for key, state in batch.states.items()}
+            partition.position = batch.position
+            partition.is_marked = batch.position >= partition.live_from
+            for key, state in batch.states.items():
+                self._cache[number, key] = state
+            self._context.metrics.records.inc(batch.records)
+        self._cache.shrink()
+        if self._observer is not None and changed:
+            await self._observer.stored(changed)
+
+    def _changes(self, number: int, batch: Batch[S]) -> Mapping[str, bytes | None]:
+        """Return the stored fields that a batch changes."""
+        partition = self.partitions[number]
+        changes: dict[str, bytes | None] = {}
+        for key, state in batch.states.items():
+            changes.update(self._fold.dump(key, batch.before[key], state))
+            changes.update(partition.note_wait(key, self._fold.wait(state)))
+        if batch.position >= partition.live_from and not partition.is_marked:
+            changes[LIVE] = b"1"
+        if batch.last is not None:
+            changes[LAST] = f"{batch.last.offset}:{batch.last.timestamp}".encode()
+        changes.update(partition.recent.add(batch.outputs, self._context.now()))
+        return changes
+
+    async def show_waiting(self, partition: Partition) -> None:
+        """Give the observer the states that were waiting when the partition went live, some at a time.
+        Otherwise it would not know of them until they change."""
+        if self._observer is None:
+            return
+        if partition.unobserved is None:
+            partition.unobserved = tuple(partition.due)
+        number, count = partition.at.partition, self._limits.observed_at_once
+        keys, partition.unobserved = partition.unobserved[:count], partition.unobserved[count:]
+        if keys:
+            await self.load(partition, dict.fromkeys(keys, ()))
+            await self._observer.stored({number: {key: (None, self._cache[number, key]) for key in keys}})

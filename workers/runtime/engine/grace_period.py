@@ -1,0 +1,43 @@
+"""Lets the running tasks of a pool engine finish after the engine was told to stop."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.runtime.engine.lanes import Lanes, tasks_of
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GracePeriod:
+    """The wait between leaving the group and cancelling the tasks that still run."""
+
+    lanes: Lanes
+    limits: PoolLimits
+    hurry: asyncio.Event
+    """Shortens the period to `drain_seconds` once it is set."""
+    pause: Callable[[], bool]
+    """Called after the period, until it returns that cancelling the running tasks wastes nothing."""
+    report_health: Callable[[], None]
+
+    async def wait(self, ends: float) -> None:
+        """Wait for the running tasks. The period `ends` at this time of the event loop's clock."""
+        limits, clock = self.limits, asyncio.get_running_loop().time
+        if self.lanes.running:
+            logger.info("waiting up to %.0f s for %d running tasks", ends - clock(), self.lanes.running)
+        await self._wait_for_tasks(ends, self.hurry.is_set)
+        await self._wait_for_tasks(min(ends, clock() + limits.drain_seconds), lambda: False)
+        await self._wait_for_tasks(
+            clock() + limits.pause_seconds, lambda: self.hurry.is_set() or self.pause()
+        )
+        if self.lanes.running:
+            logger.info("handing over %d tasks that have not ended", self.lanes.running)
+
+    async def _wait_for_tasks(self, ends: float, is_enough: Callable[[], bool]) -> None:
+        clock = asyncio.get_running_loop().time
+        while (running := tasks_of(self.lanes.in_flight())) and clock() < ends and not is_enough():
+            self.report_health()
+            await asyncio.wait(running, timeout=min(self.limits.poll_seconds, ends - clock()))

@@ -1,0 +1,78 @@
+"""The handler of tasks for the pool engine, and the engine's limits."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from codeconvoy.schemas.errors import BusError, Unavailable
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+
+GRACE_SECONDS = 5
+AWAY = (Unavailable, BusError)
+"""The errors of a handler if a service that every task needs is unavailable. The task is not at fault."""
+
+
+class Handler(Protocol):
+    """Does one task. Cancelling it must end whatever it started."""
+
+    async def handle(self, record: Record) -> Sequence[Outgoing]:
+        """Run a task, and return its outputs. They are on the log before the next task of the same key
+        begins. They may be there more than once, so their ids must follow from their subject.
+
+        Raises:
+            Undecodable: the record can't be read.
+            Refused: the broker will never take a record that the task has to write: it is given up.
+            Unavailable, BusError: something that the task needs is away: it is tried again later,
+                without using up an attempt.
+        """
+        ...
+
+    def gave_up(self, record: Record, reason: str) -> Sequence[Outgoing]:
+        """Return the records to write beside the dead letter of a task, so that its job stops waiting. This
+        must not raise, whatever the record is."""
+        ...
+
+    async def close(self) -> None:
+        """Give up whatever the handler holds."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class PoolLimits:
+    """Sizes and times of the loop."""
+
+    slots: int = 4
+    """Tasks in flight at once."""
+    look_ahead: int = 500
+    """Records of a partition read and not committed, before reading it pauses."""
+    look_ahead_bytes: int = 64 * 2**20
+    """Pause all reading while the unfinished records have this total size."""
+    batch: int = 500
+    """Records that one poll may bring."""
+    poll_seconds: float = 0.25
+    idle_poll_seconds: float = 2.5
+    """The timeout of a poll if no task is waiting or running. Keep it below `stale_seconds`."""
+    beat_seconds: float = 0.1
+    """The interval between two commits of offsets."""
+    drain_seconds: float = 5.0
+    """How long tasks in flight may take to end if their partition is taken away and they get no lease."""
+    deaths: int = 3
+    """Processes that may die of a task, while it runs alone, before it is given up."""
+    stale_seconds: float = 4.0
+    """Start no task if the last poll is older. Keep it below the session timeout."""
+    trust_seconds: float = 1.0
+    """Start no task for this long after such a gap between polls."""
+    retry_seconds: float = 2.0
+    retry_limit_seconds: float = 30.0
+    look_seconds: float = 2.0
+    """The interval between two checks of the lag and of skipped records."""
+    grace_seconds: float = GRACE_SECONDS
+    """How long leased tasks may take to end after the engine was asked to stop."""
+    pause_seconds: float = 0.0
+    """How long they may then take to come to a point at which cancelling them wastes nothing."""
+    settle_seconds: float = 0.25
+    """How long a revocation waits for tasks in flight before it leases them: quick ones need none."""
+    renew_seconds: float = 0.5
+    """The interval between two renewals of a lease, and between two reads of it."""
+    lease_seconds: float = 15.0
+    """A lease that is not renewed for so long expires."""

@@ -1,0 +1,210 @@
+"""Lets running tasks outlive the assignment of their partition.
+
+Kafka moves a partition as soon as a worker joins or leaves, and an agent may need another hour. So the old
+owner leases the keys of its running tasks before it gives the partition up. It finishes these tasks, writes
+their outputs, and releases each key. The new owner starts all other keys at once.
+
+Only the owner commits offsets. So it gets a leased task, too, after the release, as it would after a crash:
+the handler then finds the task's answer or stored result, or continues its draft.
+"""
+
+import asyncio
+import logging
+import uuid
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.runtime.engine.crash_counts import At
+from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane
+from codeconvoy.workers.runtime.engine.leases import RELEASED, Lease, Leases
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True, eq=False)
+class _Claim:
+    """The tasks that were running when one partition was given up."""
+
+    partition: int
+    holder: str
+    tasks: dict[str, tuple[Delivery, "asyncio.Task[None]"]]
+    """The tasks by key, until the key is released."""
+    is_granted: bool = False
+
+
+class HeldLeases:
+    """The old owner's side: claims, renews and releases the leases of one engine."""
+
+    def __init__(
+        self,
+        leases: Leases,
+        instance: str,
+        limits: PoolLimits,
+        strike_out: Callable[[Sequence[At]], Awaitable[None]],
+    ) -> None:
+        """`strike_out` forgets the starts of tasks, so that the new owner does not count them as crashes."""
+        self.owner = f"{instance}/{uuid.uuid4().hex[:12]}"
+        self._leases, self._limits, self._strike_out = leases, limits, strike_out
+        self._claims: list[_Claim] = []
+        self._count = 0
+        self._changed = asyncio.Event()
+
+    async def claim(self, lanes: Sequence[Lane], *, is_lost: bool = False) -> None:
+        """Lease the keys of these running lanes, trying for `drain_seconds`. Mark them `is_leased`.
+
+        If the partitions are lost already, their new owner may have started the tasks. Then none is leased.
+        """
+        claims: dict[int, _Claim] = {}
+        for lane in lanes:
+            if lane.running is None or lane.task is None or lane.task.cancelling():
+                continue
+            partition, key = lane.key
+            if partition not in claims:
+                self._count += 1
+                claims[partition] = _Claim(partition, f"{self.owner}/{self._count}", {})
+            claims[partition].tasks[key] = lane.running, lane.task
+            lane.task.add_done_callback(lambda _: self._changed.set())
+        try:
+            async with asyncio.timeout(self._limits.drain_seconds):
+                for claim in claims.values():
+                    await self._claim(claim, self.owner if is_lost else "")
+        except TimeoutError:
+            logger.warning("stopping the tasks of partitions that move: Redis has not stored their leases")
+        finally:
+            # Also those without an answer: they may be stored, and must be released.
+            self._claims += claims.values()
+            self._changed.set()
+
+    async def _claim(self, claim: _Claim, if_owner: str) -> None:
+        while True:
+            try:
+                keys = list(claim.tasks)
+                claim.is_granted = await self._leases.claim(claim.partition, claim.holder, keys, if_owner)
+                break
+            except Unavailable:
+                await asyncio.sleep(self._limits.renew_seconds)
+        for delivery, _ in claim.tasks.values():
+            delivery.is_leased = claim.is_granted
+
+    async def run(self) -> None:
+        """Renew the leases of running tasks, and release those of ended ones, until cancelled."""
+        while True:
+            self._changed.clear()
+            await self.update()
+            if self._claims:
+                await sleep_unless(self._changed, self._limits.renew_seconds)
+            else:
+                await self._changed.wait()
+
+    async def update(self) -> None:
+        """Renew and release once. If Redis is unavailable, the new owner can't start a task either."""
+        try:
+            for claim in tuple(self._claims):
+                await self._release_ended(claim)
+                if claim.is_granted and claim.tasks:
+                    await self._renew(claim)
+        except Unavailable as away:
+            logger.debug("leases are renewed later: %s", away)
+        self._claims = [claim for claim in self._claims if claim.tasks]
+
+    async def _release_ended(self, claim: _Claim) -> None:
+        if ended := {key: delivery for key, (delivery, task) in claim.tasks.items() if task.done()}:
+            await self._strike_out([delivery.at for delivery in ended.values() if delivery.is_leased])
+            await self._leases.release(claim.partition, claim.holder, list(ended))
+            for key in ended:
+                del claim.tasks[key]
+
+    async def _renew(self, claim: _Claim) -> None:
+        for key in await self._leases.renew(claim.partition, claim.holder, list(claim.tasks)):
+            delivery, task = claim.tasks.pop(key)
+            delivery.is_leased = False
+            if not (task.done() or task.cancelling()):
+                logger.warning(
+                    "stopping the task at partition %s, offset %s: its lease has expired", *delivery.at
+                )
+                task.cancel()
+
+
+class AwaitedLeases:
+    """The new owner's side: keeps `Assignment.leased` up to date, and ends the leases of dead workers."""
+
+    def __init__(
+        self,
+        leases: Leases,
+        owner: str,
+        limits: PoolLimits,
+        assigned: Mapping[int, Assignment],
+        freed: Callable[[], None],
+    ) -> None:
+        """`freed` is called when more keys may start."""
+        self._leases, self._owner, self._limits = leases, owner, limits
+        self._assigned, self._freed = assigned, freed
+        self._seen: dict[tuple[Assignment, str], tuple[Lease, bool, float]] = {}
+        """For each leased key: its last lease, whether that is still stored, and when either changed."""
+        self._is_unavailable = False
+        self._has_news = asyncio.Event()
+
+    def add(self, assignment: Assignment) -> None:
+        """Hold back all keys of a new assignment until its leases are read."""
+        assignment.leased = None
+        self._has_news.set()
+
+    async def run(self) -> None:
+        """Follow the leases of all assigned partitions, until cancelled."""
+        while True:
+            self._has_news.clear()
+            await self._update()
+            if any(one.leased is None or one.leased for one in self._assigned.values()):
+                await sleep_unless(self._has_news, self._limits.renew_seconds)
+            else:
+                self._seen.clear()
+                await self._has_news.wait()
+
+    async def _update(self) -> None:
+        is_freed = False
+        try:
+            for assignment in tuple(self._assigned.values()):
+                before = assignment.leased
+                if not assignment.is_ending:
+                    assignment.leased = await self._still_leased(assignment)
+                    is_freed |= assignment.leased != before
+            self._is_unavailable = False
+        except Unavailable as away:
+            if not self._is_unavailable:
+                logger.warning("tasks wait until the leases of their partitions can be read: %s", away)
+            self._is_unavailable = True
+        if is_freed:
+            self._freed()
+
+    async def _still_leased(self, assignment: Assignment) -> frozenset[str]:
+        partition, keys = assignment.at.partition, assignment.leased
+        if keys is None:
+            found = await self._leases.take(partition, self._owner)
+            keys = frozenset(found)
+        elif keys:
+            found = await self._leases.read(partition, sorted(keys))
+        else:
+            return keys
+        return frozenset(
+            [key for key in sorted(keys) if await self._is_held(assignment, key, found.get(key))]
+        )
+
+    async def _is_held(self, assignment: Assignment, key: str, found: Lease | None) -> bool:
+        """Return whether a key's holder still works on it. Release the key if the holder seems dead."""
+        if found == RELEASED:
+            return False
+        now = asyncio.get_running_loop().time()
+        last, was_stored, since = self._seen.get((assignment, key), (RELEASED, False, now))
+        lease, is_stored = found or last, found is not None
+        # After an outage, the holder gets the whole time again: it could not renew either.
+        if self._is_unavailable or (lease, is_stored) != (last, was_stored):
+            since = now
+        self._seen[assignment, key] = lease, is_stored, since
+        if now - since < self._limits.lease_seconds:
+            return True
+        logger.warning("taking over a task: its lease %s was not renewed", lease.holder)
+        await self._leases.release(assignment.at.partition, lease.holder, [key])
+        return False

@@ -1,0 +1,88 @@
+"""The health of an engine: whether it makes progress.
+
+Health means progress, not a running process: a consumer that polls but does not get on is as
+dead as one that has crashed, and harder to see.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
+
+TURN_LIMIT = 30.0
+"""Seconds that a loop may need for one turn."""
+PROGRESS_LIMIT = 120.0
+"""Seconds that a loop with pending work may need to make progress."""
+FAILING_SECONDS = 60.0
+"""An engine that has failed so recently still has work before it. It reads nothing while it joins its group
+again, which would pass for having nothing to do."""
+
+
+@dataclass(slots=True)
+class Health:
+    """The health that an engine reports about itself. Times are seconds of `clock`."""
+
+    clock: Callable[[], float]
+    turn_limit: float = TURN_LIMIT
+    progress_limit: float = PROGRESS_LIMIT
+    turned_at: float = field(init=False)
+    progressed_at: float = field(init=False)
+    behind: bool = False
+    is_broker_away: bool = False
+    stopped: dict[TopicPartition, str] = field(default_factory=dict)
+    failure: str = ""
+    """Why the engine does not run, until it is started again."""
+    interruption: str = ""
+    """The cause of the last restart, until the engine makes progress."""
+    interrupted_at: float = 0.0
+
+    def __post_init__(self) -> None:
+        self.turned_at = self.progressed_at = self.clock()
+
+    def started(self) -> None:
+        """Note that the engine starts, for the first time or again."""
+        self.turned_at = self.progressed_at = self.clock()
+        self.behind, self.failure, self.interruption = False, "", ""
+        self.stopped.clear()
+
+    def interrupted(self, why: str) -> None:
+        """Note that the engine lost its partitions or a service, and is restarted."""
+        self.interruption, self.interrupted_at = why, self.clock()
+        self.turned(progressed=False, behind=True)
+
+    def turned(self, *, progressed: bool, behind: bool) -> None:
+        """Note one turn of the loop. `behind` is true if work is pending."""
+        now = self.clock()
+        self.turned_at = now
+        is_failing = bool(self.interruption) and now - self.interrupted_at < FAILING_SECONDS
+        self.behind = behind or is_failing
+        if progressed or not self.behind:
+            self.progressed_at, self.interruption = now, ""
+
+    @property
+    def progress_age(self) -> float:
+        """Seconds since the loop last made progress, or had nothing to do."""
+        return max(0.0, self.clock() - self.progressed_at)
+
+    @property
+    def is_hanging(self) -> bool:
+        """Whether the loop runs and has not turned within its limit."""
+        return not self.failure and self.clock() - self.turned_at > self.turn_limit
+
+    def problems(self) -> tuple[str, ...]:
+        """Return why the engine is not healthy; empty if it is."""
+        stopped = (f"{at.topic}/{at.partition} is stopped: {why}" for at, why in self.stopped.items())
+        return (*stopped, *self.obstacles())
+
+    def obstacles(self) -> tuple[str, ...]:
+        """Return why the engine as a whole makes no progress. While one partition is stopped, the others go
+        on."""
+        if self.failure:
+            return (self.failure,)
+        now, found = self.clock(), []
+        if self.is_hanging:
+            found.append(f"the loop has not turned for {now - self.turned_at:.0f} s")
+        if self.behind and now - self.progressed_at > self.progress_limit:
+            why = f": {self.interruption}" if self.interruption else " though there is work"
+            found.append(f"no progress for {now - self.progressed_at:.0f} s{why}")
+        return tuple(found)

@@ -1,0 +1,305 @@
+"""Chooses the next tasks: one lane for each key, and one task of a lane at a time.
+
+A lane is idle, ready, blocked until a time (a retry: its key waits, no slot does), or running. A
+lane whose partition is taken away keeps its running task as a tombstone until that has really
+ended, so that a partition that comes back does not run a key twice at once. A lane whose key another
+worker has leased is not ready until that is released.
+"""
+
+import asyncio
+import heapq
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from codeconvoy.schemas.topics import PRIORITY_HEADER
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
+from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
+from codeconvoy.workers.runtime.engine.done_offsets import Offsets
+
+Key = tuple[int, str]
+"""Partition and record key."""
+
+
+@dataclass(slots=True, eq=False)
+class Assignment:
+    """One partition, from its assignment to its revocation. Being the same object is its epoch."""
+
+    at: TopicPartition
+    offsets: Offsets
+    is_ending: bool = False
+    """The partition is being taken away: none of its tasks starts, or starts again."""
+    is_paused: bool = False
+    stopped_at: int | None = None
+    """The offset of a record that can't be read yet: nothing behind it is read."""
+    leased: frozenset[str] | None = frozenset()
+    """The keys whose task an earlier owner still runs; None until that is known."""
+
+    def is_free(self, key: str) -> bool:
+        """Whether no earlier owner runs a task of this key."""
+        return self.leased is not None and key not in self.leased
+
+
+@dataclass(slots=True, eq=False)
+class Delivery:
+    """A record that was read, and whose task is not done yet."""
+
+    record: Record
+    assignment: Assignment
+    attempt: Attempt = UNSUSPECTED
+    is_noted: bool = False
+    """This process has tried to note its start."""
+    retries: int = 0
+    outputs: Sequence[Outgoing] | None = None
+    """The outputs of the task, while they are still to be written."""
+    is_leased: bool = False
+    """The task goes on after its partition has moved."""
+
+    @property
+    def at(self) -> tuple[int, int]:
+        """The partition and offset of the record."""
+        return self.record.partition, self.record.offset
+
+    @property
+    def priority(self) -> int:
+        """The priority in the record's header; 0 if that is missing or no number."""
+        try:
+            return int(self.record.headers.get(PRIORITY_HEADER, 0))
+        except ValueError:
+            return 0
+
+
+@dataclass(slots=True, eq=False)
+class Lane:
+    """One key: its waiting tasks, and the one in flight."""
+
+    key: Key
+    waiting: deque[Delivery] = field(default_factory=deque)
+    running: Delivery | None = None
+    task: "asyncio.Task[None] | None" = None
+    blocked_until: float | None = None
+    is_queued: bool = False
+
+
+def tasks_of(lanes: Iterable[Lane]) -> list["asyncio.Task[None]"]:
+    """Return the asyncio tasks of those lanes that have one."""
+    return [lane.task for lane in lanes if lane.task is not None]
+
+
+class _Turns:
+    """Lanes that are ready, the highest priority first.
+
+    A lane has the highest priority of its waiting tasks, since an urgent task can't pass those before it.
+    Equal lanes are served in order within a partition, and the partitions take turns. So the tasks of a
+    partition that was just taken over do not wait for all that was read of the others.
+    """
+
+    def __init__(self) -> None:
+        self._lines: dict[int, dict[int, deque[Lane]]] = {}
+        """The ready lanes, by priority and partition."""
+        self._priorities: dict[Lane, int] = {}
+
+    def append(self, lane: Lane, *, is_first: bool = False) -> None:
+        """Put a lane in line: at the end, or before the equal lanes of its partition."""
+        priority = self._priorities[lane] = max(delivery.priority for delivery in lane.waiting)
+        line = self._lines.setdefault(priority, {}).setdefault(lane.key[0], deque())
+        line.insert(0 if is_first else len(line), lane)
+
+    def promote(self, lane: Lane, priority: int) -> None:
+        """Move a lane up if it is in line, and has received a task of a higher priority."""
+        if priority > self._priorities.get(lane, priority):
+            self._remove(lane)
+            self.append(lane)
+
+    def next(self) -> Lane | None:
+        """Take the lane whose turn it is, or None."""
+        if not self._lines:
+            return None
+        lane = next(iter(self._lines[max(self._lines)].values()))[0]
+        self._remove(lane)
+        return lane
+
+    def _remove(self, lane: Lane) -> None:
+        priority = self._priorities.pop(lane)
+        partitions = self._lines[priority]
+        line = partitions.pop(lane.key[0])
+        line.remove(lane)
+        if line:
+            partitions[lane.key[0]] = line  # dicts keep their order: at the end
+        elif not partitions:
+            del self._lines[priority]
+
+
+class Lanes:
+    """All keys of one engine."""
+
+    def __init__(self, slots: int) -> None:
+        self._slots = slots
+        self._lanes: dict[Key, Lane] = {}
+        self._ready = _Turns()
+        self._suspects: deque[Lane] = deque()
+        self._blocked: list[tuple[float, int, Lane]] = []
+        self._pushed = 0
+        self.running = 0
+        """Tasks in flight, tombstones included."""
+        self._is_alone = False
+        """The running task is a suspect."""
+        self.waiting = 0
+        """Tasks read and not begun."""
+        self.bytes = 0
+        """The size of the records of the tasks that are waiting or in flight."""
+        self.blocked = 0
+        """Keys that wait for a retry."""
+
+    def add(self, delivery: Delivery) -> None:
+        """Queue a task under its key."""
+        key = delivery.record.partition, delivery.record.key
+        lane = self._lanes.get(key)
+        if lane is None:
+            lane = self._lanes[key] = Lane(key)
+        lane.waiting.append(delivery)
+        self._ready.promote(lane, delivery.priority)
+        self.waiting += 1
+        self.bytes += len(delivery.record.value)
+        self._queue(lane)
+
+    def next(self) -> Lane | None:
+        """Return the lane whose first task is to be begun now, or None. It counts as running from then on.
+
+        A suspect is begun while nothing else runs, and nothing is begun beside it.
+        """
+        while self._suspects and not self._suspects[0].waiting:  # it was cleared
+            self._suspects.popleft()
+        if self._suspects:
+            return self._begin(self._suspects.popleft()) if not self.running else None
+        if self._is_alone:
+            return None
+        while self.running < self._slots and (lane := self._ready.next()) is not None:
+            if lane.waiting:  # else it was cleared
+                return self._begin(lane)
+        return None
+
+    def ended(self, lane: Lane, task: "asyncio.Task[None]") -> None:
+        """Free the lane of a task that has ended. A second call does no harm: a task that is cancelled before
+        its first step can't make the call itself."""
+        if lane.task is task:
+            self._release(lane)
+            self._queue(lane)
+
+    def give_back(self, lane: Lane) -> None:
+        """Free a lane that was chosen, and whose task does not begin."""
+        self._release(lane)
+        self._queue(lane)
+
+    def suspect(self, lane: Lane, attempt: Attempt) -> None:
+        """Put a task back that turns out to be a suspect, so that it starts alone."""
+        delivery = self._release(lane)
+        delivery.attempt = attempt
+        self._put_back(lane, delivery)
+
+    def again(self, lane: Lane, until: float) -> None:
+        """Block a lane until the time at which its task is retried."""
+        delivery = self._release(lane)
+        lane.blocked_until = until
+        self.blocked += 1
+        self._pushed += 1
+        heapq.heappush(self._blocked, (until, self._pushed, lane))
+        self._put_back(lane, delivery)
+
+    def unblock(self, now: float) -> None:
+        """Let the keys go on whose time has come."""
+        while self._blocked and self._blocked[0][0] <= now:
+            until, _, lane = heapq.heappop(self._blocked)
+            if lane.blocked_until == until:
+                self._free(lane)
+                self._queue(lane)
+
+    def requeue(self) -> None:
+        """Put the lanes in line whose leases were released. They go first: their tasks were begun."""
+        for lane in reversed(list(self._lanes.values())):
+            self._queue(lane, is_first=True)
+
+    @property
+    def unblocks_at(self) -> float | None:
+        """When the next key goes on."""
+        return self._blocked[0][0] if self._blocked else None
+
+    def clear(self, partitions: Collection[int]) -> list[Delivery]:
+        """Forget, and return, the waiting tasks of these partitions. What runs stays."""
+        return self._clear(partitions, lambda delivery: False)
+
+    def clear_above(self, partition: int, offset: int) -> list[Delivery]:
+        """Forget, and return, the waiting tasks of a partition above an offset. What runs stays, and so
+        does a task whose outputs are still to be written: its work is done."""
+        return self._clear(
+            [partition], lambda delivery: delivery.record.offset <= offset or delivery.outputs is not None
+        )
+
+    def _clear(self, partitions: Collection[int], stays: Callable[[Delivery], bool]) -> list[Delivery]:
+        cleared: list[Delivery] = []
+        for lane in [lane for lane in self._lanes.values() if lane.key[0] in partitions]:
+            stay = deque(delivery for delivery in lane.waiting if stays(delivery))
+            gone = [delivery for delivery in lane.waiting if not stays(delivery)]
+            cleared += gone
+            self.bytes -= sum(len(delivery.record.value) for delivery in gone)
+            self.waiting -= len(lane.waiting) - len(stay)
+            lane.waiting = stay
+            if not stay:
+                lane.is_queued = False
+                if lane.blocked_until is not None:
+                    self._free(lane)
+                self._sweep(lane)
+        return cleared
+
+    def in_flight(self, partitions: Collection[int] | None = None) -> Iterator[Lane]:
+        """Yield the lanes whose task runs, of these partitions or of all."""
+        for lane in list(self._lanes.values()):
+            if lane.running is not None and (partitions is None or lane.key[0] in partitions):
+                yield lane
+
+    def __len__(self) -> int:
+        return len(self._lanes)
+
+    def _begin(self, lane: Lane) -> Lane:
+        lane.is_queued = False
+        lane.running = lane.waiting.popleft()
+        self.waiting -= 1
+        self.running += 1
+        self._is_alone = lane.running.attempt.is_suspect
+        return lane
+
+    def _release(self, lane: Lane) -> Delivery:
+        delivery, lane.running, lane.task = lane.running, None, None
+        assert delivery is not None, "only a running lane is released"
+        self.running -= 1
+        self.bytes -= len(delivery.record.value)
+        self._is_alone = self._is_alone and not delivery.attempt.is_suspect
+        return delivery
+
+    def _put_back(self, lane: Lane, delivery: Delivery) -> None:
+        lane.waiting.appendleft(delivery)
+        self.waiting += 1
+        self.bytes += len(delivery.record.value)
+        self._queue(lane)
+
+    def _free(self, lane: Lane) -> None:
+        lane.blocked_until = None
+        self.blocked -= 1
+
+    def _queue(self, lane: Lane, *, is_first: bool = False) -> None:
+        """Put a lane in line, if it is free and has work."""
+        if lane.running is not None or lane.blocked_until is not None or lane.is_queued:
+            return
+        if not lane.waiting:
+            self._sweep(lane)
+        elif lane.waiting[0].assignment.is_free(lane.key[1]):
+            lane.is_queued = True
+            if lane.waiting[0].attempt.is_suspect:
+                self._suspects.append(lane)
+            else:
+                self._ready.append(lane, is_first=is_first)
+
+    def _sweep(self, lane: Lane) -> None:
+        idle = lane.running is None and not lane.waiting and lane.blocked_until is None
+        if idle and self._lanes.get(lane.key) is lane:
+            del self._lanes[lane.key]

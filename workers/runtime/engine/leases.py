@@ -1,0 +1,142 @@
+"""Stores which keys of a partition still have a task running in a worker that no longer owns the partition.
+
+A lease has no expiry time in the store. Its holder counts it up, and the partition's owner ends it if the
+count stands still. So no clocks are compared, and neither an outage of Redis nor the loss of its data ends a
+lease: a missing lease is written again, and only an explicit mark frees its key.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple, Protocol
+
+from redis.asyncio import Redis
+from typing_extensions import override
+
+from codeconvoy.workers.runtime.bus.limits import key_bytes, key_text
+from codeconvoy.workers.runtime.store.scripts import reached
+
+KEEP_SECONDS = 86_400
+"""How long the leases of a partition stay after the last write."""
+
+
+class Lease(NamedTuple):
+    """The right to finish the running task of a key."""
+
+    holder: str
+    renewals: int = 0
+
+
+RELEASED = Lease("")
+
+
+class Leases(Protocol):
+    """The store of leases, by partition and record key. Every call may raise Unavailable."""
+
+    async def take(self, partition: int, owner: str) -> Mapping[str, Lease]:
+        """Record the partition's new owner, and return the leases that it has to wait for."""
+        ...
+
+    async def read(self, partition: int, keys: Collection[str]) -> Mapping[str, Lease]:
+        """Return the leases of these keys, including `RELEASED`. Missing ones are left out."""
+        ...
+
+    async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
+        """Lease keys. With `if_owner`, refuse if another owner has taken the partition."""
+        ...
+
+    async def renew(self, partition: int, holder: str, keys: Collection[str]) -> Collection[str]:
+        """Count leases up. Return the keys that the holder has lost."""
+        ...
+
+    async def release(self, partition: int, holder: str, keys: Collection[str]) -> None:
+        """Free keys, unless they have another holder by now."""
+        ...
+
+
+# A partition is a hash. The field "owner" names its owner, and "k:KEY" holds "RENEWALS HOLDER", or is empty
+# if the lease is released. The arguments are the time to live, a name, and more.
+_STEM = b"k:"
+_TAKE = """
+redis.call('HSET', KEYS[1], 'owner', ARGV[2])
+redis.call('EXPIRE', KEYS[1], ARGV[1])
+local all, held = redis.call('HGETALL', KEYS[1]), {}
+for i = 1, #all, 2 do
+  if all[i + 1] == '' then
+    redis.call('HDEL', KEYS[1], all[i])
+  elseif all[i] ~= 'owner' then
+    held[#held + 1] = {all[i], all[i + 1]}
+  end
+end
+return held
+"""
+_CLAIM = """
+if ARGV[3] ~= '' and (redis.call('HGET', KEYS[1], 'owner') or ARGV[3]) ~= ARGV[3] then return 0 end
+for i = 4, #ARGV do redis.call('HSET', KEYS[1], ARGV[i], '0 ' .. ARGV[2]) end
+redis.call('EXPIRE', KEYS[1], ARGV[1])
+return 1
+"""
+_UPDATE = """
+local lost = {}
+for i = 4, #ARGV do
+  local lease = redis.call('HGET', KEYS[1], ARGV[i]) or '0 ' .. ARGV[2]
+  local renewals, holder = string.match(lease, '^(%d+) (.*)$')
+  if holder ~= ARGV[2] then
+    lost[#lost + 1] = ARGV[i]
+  else
+    redis.call('HSET', KEYS[1], ARGV[i], ARGV[3] == 'renew' and (renewals + 1) .. ' ' .. holder or '')
+  end
+end
+redis.call('EXPIRE', KEYS[1], ARGV[1])
+return lost
+"""
+
+
+class RedisLeases(Leases):
+    """Leases in Redis."""
+
+    def __init__(self, redis: Redis, prefix: str, group: str) -> None:
+        self._redis, self._stem = redis, f"{prefix}:leases:{group}"
+        self._scripts = {script: redis.register_script(script) for script in (_TAKE, _CLAIM, _UPDATE)}
+
+    @override
+    async def take(self, partition: int, owner: str) -> Mapping[str, Lease]:
+        return {_key_in(field): _decode(raw) for field, raw in await self._run(_TAKE, partition, owner)}
+
+    @override
+    async def read(self, partition: int, keys: Collection[str]) -> Mapping[str, Lease]:
+        with reached():
+            found = await self._redis.hmget(self._hash(partition), _fields(keys))
+        return {key: _decode(raw) for key, raw in zip(keys, found, strict=True) if isinstance(raw, bytes)}
+
+    @override
+    async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
+        return bool(await self._run(_CLAIM, partition, holder, if_owner, *_fields(keys)))
+
+    @override
+    async def renew(self, partition: int, holder: str, keys: Collection[str]) -> Collection[str]:
+        return [
+            _key_in(field) for field in await self._run(_UPDATE, partition, holder, "renew", *_fields(keys))
+        ]
+
+    @override
+    async def release(self, partition: int, holder: str, keys: Collection[str]) -> None:
+        await self._run(_UPDATE, partition, holder, "release", *_fields(keys))
+
+    async def _run(self, script: str, partition: int, *arguments: str | bytes) -> Any:
+        with reached():
+            return await self._scripts[script](keys=[self._hash(partition)], args=[KEEP_SECONDS, *arguments])
+
+    def _hash(self, partition: int) -> str:
+        return f"{{{self._stem}:{partition}}}"
+
+
+def _fields(keys: Collection[str]) -> list[bytes]:
+    return [_STEM + key_bytes(key) for key in keys]
+
+
+def _key_in(field: bytes) -> str:
+    return key_text(field.removeprefix(_STEM))
+
+
+def _decode(raw: bytes) -> Lease:
+    renewals, _, holder = raw.decode().partition(" ")
+    return Lease(holder, int(renewals or 0))

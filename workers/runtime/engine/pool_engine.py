@@ -1,0 +1,264 @@
+"""The pool engine: reads one topic, and runs slow and costly tasks side by side.
+
+Every role worker is this around a handler. Tasks of one key run one after the other, tasks of different keys
+side by side:
+
+    1. poll: records go to the lane of their key             ┐ the loop
+    2. start: each lane that is free takes its next task     ┘
+    3. a task ends: its outputs are written and acknowledged, then its lane goes on (see `pool_tasks`)
+    4. the offsets of finished tasks are committed, once a beat (see `committer`)
+
+Tasks that finish out of order are in the commit's metadata (see `done_offsets`), so a crash repeats only the
+tasks in flight. A task that kills its process is found and given up (see `crash_counts`). Partitions come and
+go in `pool_rebalances`; running tasks outlast a stop in `grace_period`.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import AsyncExitStack
+from functools import partial
+from typing import Any
+
+from codeconvoy.schemas.errors import BusError
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.runtime.bus.protocol import (
+    Committed,
+    Consumer,
+    Outgoing,
+    Producer,
+    Record,
+    TopicPartition,
+)
+from codeconvoy.workers.runtime.engine.committer import Committer
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.crash_counts import Attempts
+from codeconvoy.workers.runtime.engine.grace_period import GracePeriod
+from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLeases
+from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
+from codeconvoy.workers.runtime.engine.leases import Leases
+from codeconvoy.workers.runtime.engine.pool_rebalances import PoolRebalances
+from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
+from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
+from codeconvoy.workers.runtime.engine.wakeup import woken_by
+
+logger = logging.getLogger(__name__)
+
+
+class PoolEngine:
+    """One consumer of one task queue."""
+
+    def __init__(
+        self,
+        handler: Handler,
+        context: EngineContext,
+        topic: str,
+        attempts: Attempts,
+        leases: Leases,
+        limits: PoolLimits | None = None,
+        redact: Redact = str,
+        hurry: asyncio.Event | None = None,
+        pause: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """`hurry` and `pause` are those of the `GracePeriod`."""
+        self._handler, self._context, self._topic = handler, context, topic
+        self._limits = limits = limits or PoolLimits()
+        self._metrics = context.metrics
+        self._consumer: Consumer
+        self._producer: Producer
+        self._assigned: dict[int, Assignment] = {}
+        self._lanes = Lanes(limits.slots)
+        self._stops = Stops(context.bus, context.dead_letters, context.health, context.metrics)
+        self._committer = Committer(self._assigned, attempts, limits.beat_seconds, self._commit)
+        self._starter = PoolTasks(
+            handler=handler,
+            context=context,
+            limits=limits,
+            assigned=self._assigned,
+            lanes=self._lanes,
+            attempts=attempts,
+            committer=self._committer,
+            stops=self._stops,
+            redact=redact,
+            produce=self._produce,
+            on_end=self._use_free_slot,
+        ).starter
+        self._held = HeldLeases(leases, context.instance, limits, self._committer.strike_out)
+        self._awaited = AwaitedLeases(leases, self._held.owner, limits, self._assigned, self._start_freed)
+        self._rebalances = PoolRebalances(
+            context=context,
+            limits=limits,
+            assigned=self._assigned,
+            lanes=self._lanes,
+            starter=self._starter,
+            committer=self._committer,
+            stops=self._stops,
+            held=self._held,
+            awaited=self._awaited,
+        )
+        self._grace_period = GracePeriod(
+            lanes=self._lanes,
+            limits=limits,
+            hurry=hurry or asyncio.Event(),
+            pause=pause,
+            report_health=partial(self._report_health, progressed=True),
+        )
+        self._helpers: list[asyncio.Task[None]] = []
+        self._polled_at = self._trusted_from = 0.0
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """Run until `stop` is set. Then leave the group, and give running tasks the grace period to end.
+
+        Raises:
+            BusError: the engine has to be restarted.
+        """
+        context = self._context
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(self._handler.close)
+            self._producer = context.bus.producer(f"{context.group}.{context.instance}")
+            stack.push_async_callback(self._producer.close)
+            # Agents work on while the broker is away, and their results are kept.
+            self._consumer = context.bus.consumer(
+                context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
+            )
+            stack.push_async_callback(self._consumer.close)
+            stack.enter_context(woken_by(stop, self._consumer))
+            stack.push_async_callback(self._held.update)
+            self._run_beside(stack, self._held.run())
+            # An engine that is restarted in this process must not meet a task that has not ended yet.
+            stack.push_async_callback(self._rebalances.cancel_all)
+            stack.push_async_callback(self._starter.stop)
+            self._run_beside(stack, self._awaited.run())
+            self._run_beside(stack, self._committer.run())
+            await self._turn(stop, self._consumer)
+            await self._finish()
+
+    def _run_beside(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
+        """Run endless work until the stack unwinds. If it fails, the next turn raises its error."""
+        self._helpers.append(asyncio.create_task(work))
+        stack.push_async_callback(_cancel, self._helpers[-1])
+
+    async def _finish(self) -> None:
+        """Leave the group first, so that other workers take the waiting tasks while the running ones end."""
+        ends = asyncio.get_running_loop().time() + self._limits.grace_seconds
+        try:
+            await self._rebalances.give_back(list(self._assigned))
+            await self._consumer.close()
+        except BusError as error:  # leased tasks need no consumer, and must not lose their grace period
+            logger.warning("the group was not left in good order: %s", error)
+        await self._grace_period.wait(ends)
+
+    async def _produce(self, outputs: Sequence[Outgoing]) -> None:
+        await self._producer.write(outputs)
+
+    async def _commit(self, offsets: Mapping[TopicPartition, Committed]) -> None:
+        await self._consumer.commit(offsets)
+
+    async def _turn(self, stop: asyncio.Event, consumer: Consumer) -> None:
+        looked_at = 0.0
+        clock = asyncio.get_running_loop().time
+        self._polled_at = clock()
+        while not stop.is_set():
+            for helper in self._helpers:
+                if helper.done():
+                    helper.result()
+            self._starter.check()
+            records = await consumer.poll(self._limits.batch, self._poll_timeout(clock()))
+            self._note_poll(clock())
+            self._context.health.is_broker_away = consumer.is_broker_away
+            self._take_in(records)
+            self._lanes.unblock(clock())
+            self._start()
+            await self._pause_or_resume(consumer)
+            if clock() - looked_at >= self._limits.look_seconds:
+                looked_at = clock()
+                await self._check_lag_and_skips(consumer)
+            self._report_health(progressed=bool(records))
+
+    def _note_poll(self, now: float) -> None:
+        """Note the end of a poll. After a long gap, the client needs a moment to notice lost partitions."""
+        if now - self._polled_at > self._limits.stale_seconds:
+            self._trusted_from = now + self._limits.trust_seconds
+        self._polled_at = now
+
+    def _poll_timeout(self, now: float) -> float:
+        """Return how long the next poll may wait for a record."""
+        if not len(self._lanes):
+            return self._limits.idle_poll_seconds
+        unblocks_at = self._lanes.unblocks_at
+        until = self._limits.poll_seconds if unblocks_at is None else max(0.0, unblocks_at - now)
+        return min(until, self._limits.poll_seconds)
+
+    def _take_in(self, records: Sequence[Record]) -> None:
+        """Step 1: queue the records under their keys."""
+        for record in records:
+            assignment = self._assigned.get(record.partition)
+            if assignment is None or assignment.is_ending or assignment.stopped_at is not None:
+                continue
+            if assignment.offsets.begin(record.offset):
+                self._lanes.add(Delivery(record, assignment))
+            else:
+                self._committer.touch(record.partition)
+
+    def _start(self) -> None:
+        """Step 2: every free lane takes its next task, while there are slots. A process that was
+        stopped for long may have lost its partitions, so it polls first."""
+        now = asyncio.get_running_loop().time()
+        if now - self._polled_at > self._limits.stale_seconds or now < self._trusted_from:
+            return
+        self._starter.start()
+
+    def _start_freed(self) -> None:
+        self._lanes.requeue()
+        self._start()
+
+    def _use_free_slot(self, ended: Delivery) -> None:
+        """Start the next task at once: it need not wait for the next turn."""
+        self._start()
+        if ended.assignment.is_paused or ended.retries:  # the loop resumes partitions, and times retries
+            self._consumer.wakeup()
+
+    async def _pause_or_resume(self, consumer: Consumer) -> None:
+        """Pause partitions with too many unfinished records. Resume them at half, since both cost."""
+        pause: list[TopicPartition] = []
+        resume: list[TopicPartition] = []
+        heavy = self._lanes.bytes / self._limits.look_ahead_bytes
+        for assignment in self._assigned.values():
+            full = max(assignment.offsets.in_hand / self._limits.look_ahead, heavy)
+            if assignment.is_paused:
+                if full <= 0.5 and not assignment.offsets.is_stretched:
+                    resume.append(assignment.at)
+                    assignment.is_paused = False
+            elif full >= 1 or assignment.offsets.is_stretched:
+                pause.append(assignment.at)
+                assignment.is_paused = True
+        if pause:
+            await consumer.pause(pause)
+        if resume:
+            await consumer.resume(resume)
+
+    async def _check_lag_and_skips(self, consumer: Consumer) -> None:
+        self._metrics.lag.set(sum((await consumer.lag()).values()))
+        await self._try_skips(consumer)
+
+    def _report_health(self, *, progressed: bool) -> None:
+        lanes = self._lanes
+        self._metrics.show_agents(lanes.running, lanes.waiting - lanes.blocked, lanes.blocked)
+        # A model may take minutes: a task in flight has a deadline of its own.
+        is_at_work = lanes.running > 0 or any(one.leased for one in self._assigned.values())
+        self._context.health.turned(progressed=progressed or is_at_work, behind=len(lanes) > 0)
+
+    async def _try_skips(self, consumer: Consumer) -> None:
+        """Go on behind records that an operator has skipped."""
+        for at, offset in (await self._stops.skipped()).items():
+            assignment = self._assigned[at.partition]
+            assignment.stopped_at = None
+            assignment.offsets.read_again(offset)
+            self._committer.touch(at.partition)
+            await consumer.seek(at, offset + 1)
+
+
+async def _cancel(task: "asyncio.Task[None]") -> None:
+    task.cancel()
+    await asyncio.wait([task])

@@ -1,0 +1,141 @@
+"""Takes partitions for a pool engine, and gives them up.
+
+If a partition moves, its running tasks go on under leases (see `handovers`). A task that gets none is
+cancelled, and the partition's new owner does it.
+"""
+
+import asyncio
+import logging
+from collections.abc import Mapping, Sequence
+
+from typing_extensions import override
+
+from codeconvoy.workers.runtime.bus.protocol import Committed, RebalanceListener, TopicPartition
+from codeconvoy.workers.runtime.engine import done_offsets
+from codeconvoy.workers.runtime.engine.committer import Committer
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.done_offsets import Offsets
+from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLeases
+from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane, Lanes, tasks_of
+from codeconvoy.workers.runtime.engine.start_offsets import readable, watermarks
+from codeconvoy.workers.runtime.engine.starter import Starter
+from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
+
+logger = logging.getLogger(__name__)
+
+
+class PoolRebalances(RebalanceListener):
+    """The rebalance listener of a pool engine. Only it adds to `assigned` and removes from it."""
+
+    def __init__(
+        self,
+        *,
+        context: EngineContext,
+        limits: PoolLimits,
+        assigned: dict[int, Assignment],
+        lanes: Lanes,
+        starter: Starter,
+        committer: Committer,
+        stops: Stops,
+        held: HeldLeases,
+        awaited: AwaitedLeases,
+    ) -> None:
+        self._context, self._limits, self._assigned = context, limits, assigned
+        self._lanes, self._starter, self._committer, self._stops = lanes, starter, committer, stops
+        self._held, self._awaited = held, awaited
+
+    @override
+    async def assigned(
+        self, committed: Mapping[TopicPartition, Committed | None]
+    ) -> Mapping[TopicPartition, int]:
+        """Start at the committed offsets, and skip the records above them that are done."""
+        wanted = {at: found.offset if found else 0 for at, found in committed.items()}
+        starts = readable(wanted, await watermarks(self._context.bus, wanted))
+        for at, found in committed.items():
+            start = starts[at]
+            done = done_offsets.decode(start, found.metadata) if found else set()
+            self._assigned[at.partition] = Assignment(at, Offsets(start, start, done))
+            self._awaited.add(self._assigned[at.partition])
+        self._context.metrics.rebalances.inc()
+        return starts
+
+    @override
+    async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
+        """Lease the tasks in flight, and commit those that have ended."""
+        await self.give_back([at.partition for at in partitions])
+        await self.lost(partitions)
+
+    @override
+    async def lost(self, partitions: Sequence[TopicPartition]) -> None:
+        """Drop everything about these partitions, except tasks in flight that still get a lease."""
+        numbers = [at.partition for at in partitions]
+        for at in partitions:
+            assignment = self._assigned.pop(at.partition, None)
+            if assignment is not None:
+                assignment.is_ending = True
+            self._stops.forget(at)
+        waiting = self._lanes.clear(numbers)
+        # A member can lose its partitions in an ordinary rebalance, too: by a commit in the wrong moment.
+        await self._held.claim(self._unleased(numbers), is_lost=True)
+        await self._cancel_unleased(numbers)
+        await self._starter.take_back(waiting)
+        self._context.metrics.rebalances.inc()
+
+    async def give_back(self, partitions: Sequence[int]) -> None:
+        """Start no more tasks of these partitions, lease those in flight, and commit those that have ended.
+
+        A task that gets no lease has `drain_seconds` to end, and is then cancelled.
+        """
+        limits, clock = self._limits, asyncio.get_running_loop().time
+        for number in partitions:
+            if assignment := self._assigned.get(number):
+                assignment.is_ending = True
+        waiting = self._lanes.clear(partitions)
+        await self._starter.settle(limits.drain_seconds)
+        await self._starter.take_back(waiting)
+        ends = clock() + limits.drain_seconds
+        if running := tasks_of(self._unleased(partitions)):
+            await asyncio.wait(running, timeout=min(limits.settle_seconds, limits.drain_seconds))
+        await self._held.claim(self._unleased(partitions))
+        if running := tasks_of(self._unleased(partitions)):
+            await asyncio.wait(running, timeout=max(0.0, ends - clock()))
+        await self._committer.commit()
+        await self._cancel_unleased(partitions)
+        await self._committer.commit()  # the tasks that have ended since
+
+    async def cancel_all(self) -> None:
+        """Cancel all tasks, also leased ones, and wait for their end without a limit."""
+        for assignment in self._assigned.values():
+            assignment.is_ending = True
+        waiting = self._lanes.clear(list(self._assigned))
+        await self._cancel(list(self._lanes.in_flight()), waiting, None)
+
+    async def _cancel_unleased(self, partitions: Sequence[int]) -> None:
+        waiting = self._lanes.clear(partitions)
+        lanes = self._unleased(partitions)
+        if running := tasks_of(lanes):
+            logger.warning("stopping %d tasks whose partitions have moved: they got no lease", len(running))
+        await self._cancel(lanes, waiting, self._limits.drain_seconds)
+
+    async def _cancel(
+        self, lanes: Sequence[Lane], waiting: Sequence[Delivery], seconds: float | None
+    ) -> None:
+        """Cancel running tasks, and wait up to `seconds`. Take back their starts, and those of `waiting`."""
+        cancelled = [lane.running.at for lane in lanes if lane.running is not None]
+        running = tasks_of(lanes)
+        for task in running:
+            if not task.cancelling():  # a second cancellation would cut its cleanup short
+                task.cancel()
+        if running:
+            await asyncio.wait(running, timeout=seconds)
+            # This process lives, so these tasks are no suspects. (The note of a new owner may go with them;
+            # then a task that kills is found one death later.)
+            await self._committer.strike_out(cancelled)
+        await self._starter.take_back(waiting)
+
+    def _unleased(self, partitions: Sequence[int]) -> list[Lane]:
+        """Return the lanes of these partitions whose task in flight has no lease."""
+        return [
+            lane for lane in self._lanes.in_flight(partitions) if lane.running and not lane.running.is_leased
+        ]

@@ -1,0 +1,192 @@
+"""Runs the tasks of a pool engine, each until its outputs or its dead letter are on the log."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+
+from codeconvoy.schemas.errors import Refused, TooLarge, Unavailable, Undecodable
+from codeconvoy.workers.backoff import pause_after
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.runtime.bus.limits import check_limits
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from codeconvoy.workers.runtime.bus.tracing import carried, context_in
+from codeconvoy.workers.runtime.engine.committer import Committer
+from codeconvoy.workers.runtime.engine.context import EngineContext
+from codeconvoy.workers.runtime.engine.crash_counts import Attempt, Attempts
+from codeconvoy.workers.runtime.engine.handler import AWAY, Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane, Lanes
+from codeconvoy.workers.runtime.engine.starter import Starter
+from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
+
+logger = logging.getLogger(__name__)
+
+
+class PoolTasks:
+    """Runs the deliveries that its `starter` chooses. Each is written, retried later, or given up."""
+
+    def __init__(
+        self,
+        *,
+        handler: Handler,
+        context: EngineContext,
+        limits: PoolLimits,
+        assigned: Mapping[int, Assignment],
+        lanes: Lanes,
+        attempts: Attempts,
+        committer: Committer,
+        stops: Stops,
+        redact: Redact,
+        produce: Callable[[Sequence[Outgoing]], Awaitable[None]],
+        on_end: Callable[[Delivery], None],
+    ) -> None:
+        """`on_end` is called as soon as the slot of a task is free, however the task has ended."""
+        self._handler, self._context, self._limits = handler, context, limits
+        self._assigned, self._lanes, self._attempts = assigned, lanes, attempts
+        self._committer, self._stops, self._redact = committer, stops, redact
+        self._produce, self._on_end = produce, on_end
+        self._tracing, self._task_seconds = context.tracing, context.metrics.task_seconds
+        self.starter = Starter(
+            lanes,
+            attempts,
+            limits.deaths,
+            begin=self._begin,
+            give_up=self._dead_letter,
+            later=self._try_later,
+        )
+
+    def _begin(self, lane: Lane) -> None:
+        lane.task = asyncio.create_task(self._work(lane))
+        lane.task.add_done_callback(partial(self._lanes.ended, lane))
+
+    def _dead_letter(self, lane: Lane, held: Attempt) -> None:
+        """Write a dead letter instead of running a task that has killed too many processes."""
+        delivery = lane.running
+        assert delivery is not None, "it was chosen"
+        reason = f"its process died {held.deaths} times while nothing else ran"
+        delivery.outputs = self._give_up(delivery, "poison", reason, held.deaths)
+        self._begin(lane)
+
+    async def _work(self, lane: Lane) -> None:
+        """Run one task, until its outputs are on the log or a retry is scheduled."""
+        delivery, task = lane.running, lane.task
+        assert delivery is not None and task is not None, "begun by _begin"
+        try:
+            if delivery.outputs is None:
+                delivery.outputs = await self._run_traced(delivery)
+                await self._note_end(delivery)
+            await self._write(delivery, delivery.outputs)
+        except AWAY as away:
+            await self._note_end(delivery)
+            self._try_later(lane, away)
+        except Undecodable as undecodable:
+            dropped = self._stop_partition(delivery, undecodable)
+            await self._committer.strike_out([delivery.at])
+            await self.starter.take_back(dropped)
+        finally:
+            self._lanes.ended(lane, task)
+            self._on_end(delivery)
+
+    async def _run_traced(self, delivery: Delivery) -> Sequence[Outgoing]:
+        """Run the handler in the trace of the record, so that all tries of a task have the same parent."""
+        tries = 1 + delivery.attempt.crashes + delivery.attempt.deaths + delivery.retries
+        with self._tracing.task(delivery.record, self._context.group, tries):
+            return await self._run_handler(delivery)
+
+    async def _run_handler(self, delivery: Delivery) -> Sequence[Outgoing]:
+        """Return the outputs of a task, or its dead letter if no retry can help."""
+        record, clock = delivery.record, asyncio.get_running_loop().time
+        try:
+            began = clock()
+            try:
+                outputs = self._tracing.stamped(await self._handler.handle(record), record.headers)
+            finally:
+                self._task_seconds.observe(clock() - began)
+            check_limits(outputs, None)
+        except Refused as refused:  # done again, it would be refused again, and might be paid for again
+            return self._give_up(delivery, "refused", str(refused))
+        except AWAY:
+            raise
+        except Undecodable as undecodable:
+            if not undecodable.is_garbage:
+                raise
+            self._tracing.fail(type(undecodable).__name__)
+            return carried([self._context.garbage(record, undecodable)], context_in(record.headers))
+        except TooLarge as too_large:
+            return self._give_up(delivery, "too_large", str(too_large))
+        except (Exception, asyncio.CancelledError) as error:
+            if isinstance(error, asyncio.CancelledError) and _is_cancelled():
+                raise
+            # A handler's bug must not hold its partition: the record is kept as a dead letter.
+            logger.exception("a task failed in an unforeseen way")
+            return self._give_up(delivery, "poison", f"{type(error).__name__}: {error}")
+        return outputs
+
+    async def _note_end(self, delivery: Delivery) -> None:
+        """Note that a suspect no longer runs alone, so that a later death is not held against it."""
+        if delivery.attempt.is_suspect:
+            try:
+                await self._attempts.note(delivery.at, delivery.attempt)
+            except Unavailable as away:
+                logger.warning("%s stays noted as begun alone: %s", delivery.at, away)
+
+    async def _write(self, delivery: Delivery, outputs: Sequence[Outgoing]) -> None:
+        """Write the outputs of a task, unless its partition was taken away and it has no lease."""
+        if not (self._is_owned(delivery) or delivery.is_leased):
+            return
+        with self._tracing.write(self._context.group, outputs):
+            try:
+                await self._produce(outputs)
+            except Refused as refused:
+                delivery.outputs = outputs = self._give_up(delivery, "refused", str(refused))
+                await self._produce(outputs)
+        if self._is_owned(delivery) or not delivery.is_leased:
+            self._committer.done(delivery)
+            self._context.metrics.records.inc()
+
+    def _is_owned(self, delivery: Delivery) -> bool:
+        return self._assigned.get(delivery.record.partition) is delivery.assignment
+
+    def _give_up(self, delivery: Delivery, reason: str, detail: str, attempts: int = 1) -> Sequence[Outgoing]:
+        """Return the records that are written in place of a task's outputs."""
+        record, detail = delivery.record, self._redact(detail)  # it may be the text of any error
+        letter = self._context.dead_letter(record, reason, detail, attempts)
+        self._tracing.fail(reason)
+        return carried([letter, *self._handler.gave_up(record, detail)], context_in(record.headers))
+
+    def _try_later(self, lane: Lane, why: Exception) -> None:
+        delivery = lane.running
+        assert delivery is not None, "it was begun"
+        if delivery.assignment.is_ending:  # its new owner does it
+            self._lanes.give_back(lane)
+            return
+        limits = self._limits
+        delay = pause_after(delivery.retries + 1, (limits.retry_seconds, limits.retry_limit_seconds))
+        if isinstance(why, Unavailable) and why.retry_within is not None:
+            delay = min(delay, why.retry_within)
+        delivery.retries += 1
+        self._lanes.again(lane, asyncio.get_running_loop().time() + delay)
+        logger.warning("a task waits %.0f s: %s", delay, why)
+
+    def _stop_partition(self, delivery: Delivery, undecodable: Undecodable) -> Sequence[Delivery]:
+        """Stop at a record that a later version may read. Return the deliveries behind it, which are dropped
+        and read again."""
+        assignment, record = delivery.assignment, delivery.record
+        if assignment.is_ending:
+            return ()
+        at = record.offset
+        if assignment.stopped_at is not None:
+            assignment.offsets.drop(max(at, assignment.stopped_at))
+            at = min(at, assignment.stopped_at)
+        assignment.stopped_at = at
+        dropped = self._lanes.clear_above(record.partition, at)
+        for waiting in dropped:
+            assignment.offsets.drop(waiting.record.offset)
+        self._stops.add(assignment.at, at, undecodable)
+        return dropped
+
+
+def _is_cancelled() -> bool:
+    """Whether the current task was cancelled itself, and not only something that it awaits."""
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0

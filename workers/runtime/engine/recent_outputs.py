@@ -1,0 +1,80 @@
+"""The outputs of the last minute, kept with the state of a partition, to be written again."""
+
+from collections import deque
+from collections.abc import Sequence
+
+import msgspec
+
+from codeconvoy.workers.runtime.bus.dead_letter import HEADER
+from codeconvoy.workers.runtime.bus.limits import key_bytes, key_text
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+
+PREFIX = "!sent:"
+"""The prefix of the numbered fields that hold recent outputs."""
+MAX_BYTES = 16 * 1024 * 1024
+"""The approximate limit for one partition. The oldest outputs are removed first."""
+
+
+class _Sent(msgspec.Struct, frozen=True, array_like=True):
+    """The outputs of one batch."""
+
+    at: int
+    """Milliseconds since the epoch."""
+    outputs: tuple[tuple[str, bytes, bytes, dict[str, bytes], int | None], ...]
+    """Topic, key, value, headers and partition."""
+
+
+class RecentOutputs:
+    """The recent outputs of one partition."""
+
+    def __init__(self, seconds: float) -> None:
+        """Keeps them so long; 0: not at all."""
+        self._milliseconds = int(1000 * seconds)
+        self._kept: deque[tuple[int, int, int]] = deque()
+        """Number, time and size of each batch that is stored."""
+        self._bytes = 0
+
+    @property
+    def fields(self) -> Sequence[str]:
+        """The names of the stored fields, the oldest first."""
+        return [f"{PREFIX}{number}" for number, _, _ in self._kept]
+
+    def take_over(self, field: str, value: bytes) -> None:
+        """Load a field that another process has stored."""
+        kept = int(field.removeprefix(PREFIX)), _DECODER.decode(value).at, len(value)
+        self._kept = deque(sorted((*self._kept, kept)))
+        self._bytes += len(value)
+
+    def outputs(self, stored: Sequence[bytes | None], now: int) -> list[Outgoing]:
+        """Return the outputs in the values of `fields`, as far as they are recent."""
+        batches = [_DECODER.decode(value) for value in stored if value is not None]
+        recent = [batch for batch in batches if batch.at + self._milliseconds > now]
+        return [
+            Outgoing(topic, key_text(key), value, headers, partition)
+            for batch in recent
+            for topic, key, value, headers, partition in batch.outputs
+        ]
+
+    def add(self, outputs: Sequence[Outgoing], now: int) -> dict[str, bytes | None]:
+        """Return the fields that keep these outputs, and those that have become too old (None)."""
+        changes: dict[str, bytes | None] = {}
+        # An operator would be shown a dead letter twice.
+        whole = tuple(
+            (one.topic, key_bytes(one.key), one.value, dict(one.headers), one.partition)
+            for one in outputs
+            if HEADER not in one.headers
+        )
+        if whole and self._milliseconds:
+            number = self._kept[-1][0] + 1 if self._kept else 0
+            raw = msgspec.msgpack.encode(_Sent(now, whole))
+            changes[f"{PREFIX}{number}"] = raw
+            self._kept.append((number, now, len(raw)))
+            self._bytes += len(raw)
+        while self._kept and (self._bytes > MAX_BYTES or self._kept[0][1] + self._milliseconds <= now):
+            number, _, size = self._kept.popleft()
+            self._bytes -= size
+            changes[f"{PREFIX}{number}"] = None
+        return changes
+
+
+_DECODER = msgspec.msgpack.Decoder(_Sent)

@@ -1,0 +1,131 @@
+"""Starts tasks, and notes each in Redis before it runs.
+
+All that are chosen while one request to the notes is on its way go into the next one.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.runtime.engine.crash_counts import At, Attempt, Attempts
+from codeconvoy.workers.runtime.engine.lanes import Delivery, Lane, Lanes
+
+logger = logging.getLogger(__name__)
+
+
+class Starter:
+    """Begins the tasks of one engine."""
+
+    def __init__(
+        self,
+        lanes: Lanes,
+        attempts: Attempts,
+        deaths: int,
+        *,
+        begin: Callable[[Lane], None],
+        give_up: Callable[[Lane, Attempt], None],
+        later: Callable[[Lane, Exception], None],
+    ) -> None:
+        """Take the callbacks, one of which is called for each chosen lane.
+
+        Args:
+            lanes: where tasks wait.
+            attempts: where starts are noted.
+            deaths: a task is given up after this many processes died while it ran alone.
+            begin: called with a lane whose task begins now.
+            give_up: called with a lane whose task is given up.
+            later: called with a lane whose task can't be noted now.
+        """
+        self._lanes, self._attempts, self._deaths = lanes, attempts, deaths
+        self._begin, self._give_up, self._later = begin, give_up, later
+        self._chosen: list[Lane] = []
+        self._noting: asyncio.Task[None] | None = None
+        self._is_stopped = False
+
+    def start(self) -> None:
+        """Let every free lane take its next task, while there are slots."""
+        if self._is_stopped:  # a task that ends meanwhile makes room for another
+            return
+        while (lane := self._lanes.next()) is not None:
+            self._chosen.append(lane)
+        if self._chosen and (self._noting is None or self._noting.done()):
+            self._noting = asyncio.create_task(self._note_all())
+
+    async def settle(self, seconds: float) -> None:
+        """Wait at most so long until what was chosen has begun, or its note is taken back."""
+        if self._noting is not None and not self._noting.done():
+            await asyncio.wait([self._noting], timeout=seconds)
+
+    def check(self) -> None:
+        """Raise what ended the noting, if anything unforeseen did: nothing would begin any more."""
+        if self._noting is not None and self._noting.done():
+            self._noting.result()
+
+    async def stop(self) -> None:
+        """Begin nothing more."""
+        self._is_stopped = True
+        if self._noting is not None:
+            self._noting.cancel()
+            await asyncio.wait([self._noting])
+            if not self._noting.cancelled():
+                self._noting.result()
+
+    async def take_back(self, deliveries: Sequence[Delivery]) -> None:
+        """Take back the noted starts of deliveries that do not begin here, so that they count as no crash."""
+        noted = [delivery for delivery in deliveries if delivery.is_noted]
+        try:
+            for delivery in noted:
+                if delivery.attempt.is_suspect:
+                    await self._attempts.note(delivery.at, delivery.attempt)
+            await self._attempts.strike_out(
+                [delivery.at for delivery in noted if not delivery.attempt.is_suspect]
+            )
+        except Unavailable as away:
+            logger.warning("%s tasks stay noted as begun: %s", len(noted), away)
+
+    async def _note_all(self) -> None:
+        while self._chosen:
+            chosen, self._chosen = self._chosen, []
+            deliveries = [lane.running for lane in chosen if lane.running is not None]
+            try:
+                found = await self._note(deliveries)
+            except Unavailable as away:
+                for lane in chosen:
+                    self._later(lane, away)
+                continue
+            for lane, delivery in zip(chosen, deliveries, strict=True):
+                self._go(lane, delivery, found.get(delivery.at))
+            await self.take_back([delivery for delivery in deliveries if delivery.assignment.is_ending])
+
+    async def _note(self, deliveries: Sequence[Delivery]) -> Mapping[At, Attempt]:
+        """Note these starts; the answer is what earlier processes left of them, and is held against them."""
+        fresh = [delivery for delivery in deliveries if not delivery.is_noted]
+        for delivery in fresh:
+            delivery.is_noted = True
+        left = await self._attempts.begin([delivery.at for delivery in fresh]) if fresh else {}
+        held = {at: attempt.after_crash() for at, attempt in left.items()}
+        again = {at: attempt for at, attempt in held.items() if not attempt.is_suspect}
+        again |= {
+            delivery.at: delivery.attempt.in_flight(alone=True)
+            for delivery in deliveries
+            if delivery.attempt.is_suspect
+        }
+        for at, attempt in again.items():
+            await self._attempts.note(at, attempt)
+        return held
+
+    def _go(self, lane: Lane, delivery: Delivery, held: Attempt | None) -> None:
+        if delivery.assignment.is_ending:  # its new owner does it
+            self._lanes.give_back(lane)
+        elif held is None:
+            self._begin(lane)
+        elif held.deaths >= self._deaths:
+            self._give_up(lane, held)
+        elif held.is_suspect:
+            logger.warning("partition %s, offset %s ran when processes died: it runs alone now", *delivery.at)
+            self._lanes.suspect(lane, held)
+            self.start()
+        else:
+            delivery.attempt = held
+            self._begin(lane)

@@ -1,0 +1,58 @@
+"""Partitions that are stopped at a record that can't be read, until an operator skips it.
+
+A record that this version can't read may be readable for a later one: its partition stops there, visibly,
+until somebody upgrades, or skips it for all replicas on the log.
+"""
+
+import logging
+
+from codeconvoy.schemas.errors import Unavailable, Undecodable
+from codeconvoy.workers.runtime.bus.dead_letter import SkipMarks
+from codeconvoy.workers.runtime.bus.protocol import Bus, TopicPartition
+from codeconvoy.workers.runtime.engine.health import Health
+from codeconvoy.workers.runtime.engine.metrics import EngineMetrics
+
+logger = logging.getLogger(__name__)
+
+
+class Stops:
+    """The offsets at which the partitions of one engine are stopped."""
+
+    def __init__(self, bus: Bus, dead_letters: str, health: Health, metrics: EngineMetrics) -> None:
+        self._marks = SkipMarks(bus, dead_letters)
+        self._health, self._metrics = health, metrics
+        self._offsets: dict[TopicPartition, int] = {}
+
+    def __len__(self) -> int:
+        return len(self._offsets)
+
+    def add(self, at: TopicPartition, offset: int, why: Undecodable) -> None:
+        """Note and log that a partition is stopped at this record."""
+        reason = (
+            f"offset {offset}: {why}. Upgrade codeconvoy, or skip it everywhere with "
+            f"`convoy dlq skip {at.topic} {at.partition} {offset}`"
+        )
+        self._offsets[at] = offset
+        self._health.stopped[at] = reason
+        self._metrics.stopped.set(len(self))
+        logger.error("partition %s/%s is stopped at %s", at.topic, at.partition, reason)
+
+    def forget(self, at: TopicPartition) -> None:
+        """Forget the stop of a partition that goes on, or has another owner."""
+        self._offsets.pop(at, None)
+        self._health.stopped.pop(at, None)
+        self._metrics.stopped.set(len(self))
+
+    async def skipped(self) -> dict[TopicPartition, int]:
+        """Return the stops that an operator has skipped, which are none any more."""
+        if not self._offsets:
+            return {}
+        try:
+            points = await self._marks.read()
+        except Unavailable as away:  # the other partitions go on, and their tasks
+            logger.warning("skipped records are looked for later: %s", away)
+            return {}
+        found = {at: n for at, n in self._offsets.items() if (at.topic, at.partition, n) in points}
+        for at in found:
+            self.forget(at)
+        return found

@@ -1,0 +1,129 @@
+"""Contents of files: from Redis, where they stay for a while, or from the log.
+
+A content never changes, and is named by the id of its blob. So it can be kept anywhere, and read again from
+the record that brought it.
+"""
+
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Protocol
+
+from redis.asyncio import Redis
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.ids import blob_id
+from codeconvoy.schemas.proposals import IN_GIT, ProposalRecord, Proposed
+from codeconvoy.workers.runtime.projection.protocol import SeenFile
+from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.store.scripts import reached
+
+KEEP_SECONDS = 600
+"""How long a content stays in Redis after it was last read: what is worked on stays, the rest goes."""
+UNREAD_SECONDS = 60
+"""The same of a content that was only written: nobody may ever read it."""
+
+Blobs = Mapping[str, bytes]
+"""Contents by blob id."""
+
+
+class BlobCache(Protocol):
+    """Keeps contents. It may lose them at any moment."""
+
+    async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs:
+        """Return those of the contents that are cached."""
+        ...
+
+    async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
+        """Keep these contents for so long, or until later if they are read."""
+        ...
+
+
+class RedisBlobs(BlobCache):
+    """Contents in Redis, by workspace, so that a workspace can be erased."""
+
+    def __init__(self, redis: Redis, prefix: str) -> None:
+        self._redis, self._prefix = redis, prefix
+
+    @override
+    async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs:
+        with reached():
+            async with self._redis.pipeline(transaction=False) as pipeline:
+                for blob in blobs:
+                    pipeline.getex(self._key(workspace, blob), ex=KEEP_SECONDS)
+                found = await pipeline.execute()
+        return {blob: content for blob, content in zip(blobs, found, strict=True) if content is not None}
+
+    @override
+    async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
+        with reached():
+            async with self._redis.pipeline(transaction=False) as pipeline:
+                for blob, content in contents.items():
+                    pipeline.set(self._key(workspace, blob), content, ex=seconds)
+                await pipeline.execute()
+
+    def _key(self, workspace: str, blob: str) -> str:
+        return f"{self._prefix}:blob:{workspace}:{blob}"
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """Finds contents, in the cache or on the log."""
+
+    log: RecordReader
+    cache: BlobCache
+    _reading: dict[tuple[str, int], "asyncio.Task[Blobs]"] = field(default_factory=dict)
+    """The reads in progress, which all callers that need the same record share."""
+
+    async def fill(self, workspace: str, files: Sequence[SeenFile]) -> list[SeenFile]:
+        """Return the files with their contents, as far as these are on the log.
+
+        Raises:
+            Unavailable: Redis or the broker can't be reached.
+        """
+        wanted = {file.entry.blob: file.offset for file in files if file.entry and file.offset != IN_GIT}
+        found = dict(await self.cache.get(workspace, list(wanted))) if wanted else {}
+        # In the order of the log, which is read ahead.
+        for offset in sorted({offset for blob, offset in wanted.items() if blob not in found}):
+            found |= await self._read(workspace, offset)
+        return [replace(file, content=found.get(file.entry.blob) if file.entry else None) for file in files]
+
+    async def cache_contents(self, record: ProposalRecord) -> None:
+        """Cache the contents of a record, so that its first readers need not read the log."""
+        if found := dict(contents_of(record)):
+            with suppress(Unavailable):  # readers find them on the log
+                await self.cache.put(record.workspace, found, UNREAD_SECONDS)
+
+    async def _read(self, workspace: str, offset: int) -> Blobs:
+        """Return all contents of a record. They are cached together: its files are often read together."""
+        at = workspace, offset
+        task = self._reading.get(at)
+        if task is None:
+            task = self._reading[at] = asyncio.create_task(self._read_record(workspace, offset))
+            task.add_done_callback(partial(self._forget, at))
+        return await asyncio.shield(task)
+
+    def _forget(self, at: tuple[str, int], done: "asyncio.Task[Blobs]") -> None:
+        del self._reading[at]
+        if not done.cancelled():
+            done.exception()  # seen, also if all who wanted the record were cancelled
+
+    async def _read_record(self, workspace: str, offset: int) -> Blobs:
+        record = await self.log.proposal(workspace, offset)
+        found = dict(contents_of(record)) if record is not None else {}
+        await self.cache.put(workspace, found)
+        return found
+
+
+def contents_of(record: ProposalRecord) -> Iterable[tuple[str, bytes]]:
+    """Return the contents that a record holds, by blob id."""
+    proposed = record.payload
+    if isinstance(proposed, Proposed):
+        for edit in proposed.edits:
+            if edit.content is not None and edit.result is not None:
+                yield edit.result.blob, edit.content
+        for carried in proposed.carried:
+            yield blob_id(carried.content), carried.content

@@ -1,0 +1,63 @@
+"""How the projection lies in Redis, besides the workspaces themselves (see `store.workspace_fields`).
+
+    c:WORKSPACE:NUMBER          a change
+    v:WORKSPACE:NUMBER:PATH     what a path has held before, from 0 on
+    t:TASK                      where a task's latest results and draft are on `results`
+
+All but the last are written once, so that a landing costs the same after a thousand changes as after ten.
+"""
+
+import msgspec
+
+from codeconvoy.schemas.workspace.state import File
+from codeconvoy.workers.runtime.projection.protocol import Change
+
+
+class Stored(msgspec.Struct, frozen=True, array_like=True):
+    """The results of a task's latest round that has any, and its latest draft of any round."""
+
+    round: int = 0
+    offsets: tuple[int, ...] = ()
+    """The offsets on `results`, in order."""
+    draft_round: int = 0
+    draft: tuple[int, ...] = ()
+    """The offset of the draft, or those of all its parts."""
+    incomplete: str = ""
+    """The hash of a newer draft of which parts are missing."""
+    parts: tuple[int, ...] = ()
+    """The offsets of its parts so far."""
+
+
+def change_field(workspace: str, number: int) -> str:
+    """Return the name of the field of a change."""
+    return f"c:{workspace}:{number}"
+
+
+def version_field(workspace: str, path: str, number: int) -> str:
+    """Return the name of the field of what a path has held before."""
+    return f"v:{workspace}:{number}:{path}"
+
+
+def results_field(task_id: str) -> str:
+    """Return the name of the field that holds the offsets of a task's results."""
+    return f"t:{task_id}"
+
+
+def change_in(raw: bytes) -> Change:
+    """Return the change that the field holds."""
+    return _CHANGES.decode(raw)
+
+
+def version_in(raw: bytes) -> File:
+    """Decode the field of an earlier version of a path."""
+    return _FILES.decode(raw)
+
+
+def results_in(raw: bytes | None) -> Stored:
+    """Decode the field with the offsets of a task's results."""
+    return _STORED.decode(raw) if raw is not None else Stored()
+
+
+_CHANGES = msgspec.msgpack.Decoder(Change)
+_FILES = msgspec.msgpack.Decoder(File)
+_STORED = msgspec.msgpack.Decoder(Stored)

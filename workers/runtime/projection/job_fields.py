@@ -1,0 +1,182 @@
+"""Lays out jobs as fields of a partition's hash in Redis.
+
+    j:JOB           what there is one of, and how many tasks and units there are
+    o:JOB PART      the spec, what the import, the planner and git have answered, and the ledger
+    k:JOB NUMBER    each task
+    u:JOB NUMBER    each unit
+    m:JOB TASK      a copy of the messages to a task, which its worker polls
+
+So what a fact writes does not grow with the size of its job.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, TypeVar
+
+import msgspec
+
+from codeconvoy.schemas.budget import Ledger
+from codeconvoy.schemas.errors import TornState
+from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.messages import UserMessage
+from codeconvoy.schemas.persistent_map import PersistentMap
+from codeconvoy.schemas.results import Imported, Planned, Published
+from codeconvoy.workers.runtime.store.reads import ReadFields
+
+_HEADER, _PART, _TASK, _UNIT, _MESSAGES = "j:", "o:", "k:", "u:", "m:"
+_PARTS: Mapping[str, type[msgspec.Struct]] = {
+    "spec": JobSpec,
+    "imported": Imported,
+    "planned": Planned,
+    "published": Published,
+    "ledger": Ledger,
+}
+_APART = {*_PARTS, "tasks", "units", "deadlines"}
+"""Fields of a job that have fields of their own in Redis, or follow from others."""
+_OWN = [field for field in msgspec.structs.fields(JobState) if field.name not in _APART]
+_Header = msgspec.defstruct(
+    "_Header",
+    [
+        # With defaults, since a header that an earlier version has stored lacks the newer fields.
+        *((one.name, one.type, one.default) for one in _OWN),
+        ("task_count", int),
+        ("unit_count", int),
+    ],
+    kw_only=True,
+)
+
+TASK_BYTES, UNIT_BYTES = 1_500, 300
+"""About what a task and a unit take in memory (measured)."""
+
+S = TypeVar("S")
+_pack = msgspec.msgpack.encode
+
+
+def job_field(job_id: str) -> str:
+    """Return the name of a job's header field."""
+    return _HEADER + job_id
+
+
+def ledger_field(job_id: str) -> str:
+    """Return the name of the field that holds a job's ledger alone."""
+    return _field(_PART, job_id, "ledger")
+
+
+def ledger_in(raw: bytes | None) -> Ledger:
+    """Return the ledger that the field holds."""
+    return msgspec.msgpack.decode(raw, type=Ledger) if raw is not None else Ledger()
+
+
+def imported_field(job_id: str) -> str:
+    """Return the name of the field that holds what a job's import has answered."""
+    return _field(_PART, job_id, "imported")
+
+
+def imported_in(raw: bytes | None) -> Imported | None:
+    """Decode the import's field. Return None if the repository was not read yet."""
+    return msgspec.msgpack.decode(raw, type=Imported | None) if raw is not None else None
+
+
+def messages_field(job_id: str, task_id: str) -> str:
+    """Return the name of the field that holds the messages to a task."""
+    return _field(_MESSAGES, job_id, task_id)
+
+
+def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
+    """Return the messages that the field holds."""
+    return msgspec.msgpack.decode(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
+
+
+def key_of(field: str) -> str:
+    """Return the id of the job that a field is about."""
+    return field.partition(":")[2].partition("\x1f")[0]
+
+
+def _field(stem: str, job_id: str, what: str | int) -> str:
+    return f"{stem}{job_id}\x1f{what}"
+
+
+def weight_of(job: JobState) -> int:
+    """About how many bytes a job takes in memory."""
+    return TASK_BYTES * (1 + len(job.tasks)) + UNIT_BYTES * len(job.units)
+
+
+# Writing ------------------------------------------------------------------------------------------
+
+
+def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
+    """Return the fields that differ. For the same `after` they hold the same bytes in every process."""
+    was, job_id = before or JobState(job_id=after.job_id), after.job_id
+    own = {field.name: getattr(after, field.name) for field in _OWN}
+    header = _Header(**own, task_count=len(after.tasks), unit_count=len(after.units))
+    changes: dict[str, bytes | None] = {job_field(job_id): _pack(header)}
+    for name in _PARTS:
+        part = getattr(after, name)
+        if part is not getattr(was, name):
+            changes[_field(_PART, job_id, name)] = _pack(part)
+    for state in _changed(after.tasks, before.tasks if before else None):
+        changes[_field(_TASK, job_id, state.number)] = _pack(state)
+        if messages := state.task.messages:
+            changes[messages_field(job_id, state.task.task_id)] = _pack(messages)
+    for unit in _changed(after.units, before.units if before else None):
+        changes[_field(_UNIT, job_id, unit.number)] = _pack(unit)
+    return changes
+
+
+def _changed(after: PersistentMap[S], before: PersistentMap[S] | None) -> Iterator[S]:
+    """Return the values that differ. None is ever removed."""
+    return (now for _, now in after.changed_since(before).values() if now is not None)
+
+
+# Reading ------------------------------------------------------------------------------------------
+
+
+async def load_all(job_ids: Sequence[str], read: ReadFields) -> Mapping[str, JobState]:
+    """Jobs by id. There are few of them, and each is large."""
+    return {job_id: await load(job_id, read) for job_id in job_ids}
+
+
+async def load(job_id: str, read: ReadFields) -> JobState:
+    """Return a job from its fields, or an empty one.
+
+    Raises:
+        TornState: some are missing.
+    """
+    (raw,) = await read([job_field(job_id)])
+    while raw is not None:
+        tasks, units = _counts(raw)
+        names = [
+            job_field(job_id),
+            *(_field(_PART, job_id, name) for name in _PARTS),
+            *(_field(_TASK, job_id, number) for number in range(tasks)),
+            *(_field(_UNIT, job_id, number) for number in range(units)),
+        ]
+        raw, *values = await read(names)
+        if raw is not None and _counts(raw) == (tasks, units):
+            return _job(job_id, raw, values, tasks)
+        # There are more by now: what is read at once is of one moment.
+    return JobState(job_id=job_id)
+
+
+def _counts(raw: bytes) -> tuple[int, int]:
+    header: Any = _HEADERS.decode(raw)
+    return header.task_count, header.unit_count
+
+
+def _job(job_id: str, raw: bytes, values: Sequence[bytes | None], tasks: int) -> JobState:
+    header = _HEADERS.decode(raw)
+    parts: dict[str, Any] = {
+        name: msgspec.msgpack.decode(value, type=kind | None)
+        for (name, kind), value in zip(_PARTS.items(), values, strict=False)
+        if value is not None
+    }
+    rest = [value for value in values[len(_PARTS) :] if value is not None]
+    if len(rest) < len(values) - len(_PARTS):
+        raise TornState(f"of job {job_id!r} something is missing")
+    job = JobState(**{field.name: getattr(header, field.name) for field in _OWN}, **parts)
+    return restored(job, map(_TASKS.decode, rest[:tasks]), map(_UNITS.decode, rest[tasks:]))
+
+
+_HEADERS = msgspec.msgpack.Decoder(_Header)
+_TASKS = msgspec.msgpack.Decoder(TaskState)
+_UNITS = msgspec.msgpack.Decoder(Unit)

@@ -1,0 +1,54 @@
+"""The projector of jobs. Reads `jobs`."""
+
+from collections.abc import Mapping, Sequence
+
+from typing_extensions import override
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.job import fold as job_fold
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobFact
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.records import decoded
+from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Wanted, not_loaded
+from codeconvoy.workers.runtime.projection import job_fields as job_states
+from codeconvoy.workers.runtime.projection.projector import Silent
+from codeconvoy.workers.runtime.store.reads import ReadFields
+
+JOBS = "jobs"
+"""The name of the projection: part of its Redis keys and group."""
+
+
+class JobConsumer(FoldConsumer[JobState]):
+    """Base of the consumers of `jobs`, which all store a job's state in the same fields."""
+
+    def __init__(self, codec: Codec, topics: Topics) -> None:
+        self._codec, self._topics = codec, topics
+        self.topic = topics.jobs
+
+    @override
+    def empty(self, key: str) -> JobState:
+        return JobState(job_id=key)
+
+    @override
+    async def load(self, wanted: Mapping[str, Wanted[JobState]], read: ReadFields) -> Mapping[str, JobState]:
+        return await job_states.load_all(not_loaded(wanted), read)
+
+    @override
+    def dump(self, key: str, before: JobState | None, after: JobState) -> Mapping[str, bytes | None]:
+        return job_states.dump(before, after)
+
+    @override
+    def weigh(self, state: JobState) -> int:
+        return job_states.weight_of(state)
+
+
+class JobProjector(JobConsumer, Silent[JobState]):
+    """The projection of jobs."""
+
+    name = JOBS
+
+    @override
+    def step(self, state: JobState, record: Record, now: int) -> tuple[JobState, Sequence[Outgoing]]:
+        return job_fold.fold(state, decoded(self._codec, record, JobFact))[0], ()

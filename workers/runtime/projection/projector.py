@@ -1,0 +1,242 @@
+"""The projectors of workspaces and results. Read `proposals` and `results`.
+
+Two fold engines without outputs. Contents are not copied: they are read from the log, and kept in Redis
+for a while (see `contents`).
+"""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TypeVar
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult
+from codeconvoy.schemas.topics import Topics
+from codeconvoy.schemas.workspace.landing import Verdict, fold
+from codeconvoy.schemas.workspace.state import File, Workspace
+from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
+from codeconvoy.workers.runtime.bus.records import ReadAhead, decoded
+from codeconvoy.workers.runtime.engine.fold_consumer import (
+    Changes,
+    FoldConsumer,
+    Observer,
+    Wanted,
+    not_loaded,
+)
+from codeconvoy.workers.runtime.projection import workspace_fields
+from codeconvoy.workers.runtime.projection.fields import (
+    Stored,
+    change_field,
+    results_field,
+    results_in,
+    version_field,
+)
+from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.workspace_fields import file_field, round_field
+from codeconvoy.workers.runtime.store.reads import ReadFields
+
+WORKSPACES, RESULTS = "workspaces", "results"
+"""The names of the projections: parts of their Redis keys and groups."""
+MAX_RESULTS = 20
+"""The most results that are kept of one round, the latest ones. Each merge of its proposal may have one."""
+STORED_BYTES = 300
+"""About what the results of a task take in memory."""
+
+S = TypeVar("S")
+_pack = msgspec.msgpack.encode
+
+
+class Silent(FoldConsumer[S]):
+    """The base of the projections: a fold that writes nothing and waits for nothing."""
+
+    @override
+    def wait(self, state: S) -> int | None:
+        return None
+
+    @override
+    def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
+        return ()
+
+
+class ProjectedWorkspace(msgspec.Struct, frozen=True, kw_only=True):
+    """A workspace, and what has landed since it was written last."""
+
+    workspace: Workspace
+    landed: tuple[Change, ...] = ()
+    replaced: tuple[tuple[str, File], ...] = ()
+    """Paths with what they held before."""
+
+
+class WorkspaceProjector(Silent[ProjectedWorkspace]):
+    """The projection of workspaces."""
+
+    name = WORKSPACES
+
+    def __init__(self, codec: Codec, topics: Topics) -> None:
+        self._proposals = ReadAhead(codec, ProposalRecord)
+        self.topic = topics.proposals
+
+    @override
+    def empty(self, key: str) -> ProjectedWorkspace:
+        return ProjectedWorkspace(workspace=Workspace(name=key))
+
+    @override
+    async def load(
+        self, wanted: Mapping[str, Wanted[ProjectedWorkspace]], read: ReadFields
+    ) -> Mapping[str, ProjectedWorkspace]:
+        known = {key: one.state.workspace if one.state else None for key, one in wanted.items()}
+        asked = {key: Wanted(known[key], one.records) for key, one in wanted.items()}
+        loaded = {**known, **await workspace_fields.load_for(self._proposals, asked, read)}
+        # What has landed is written by now.
+        return {key: ProjectedWorkspace(workspace=one) for key, one in loaded.items() if one is not None}
+
+    @override
+    def dump(
+        self, key: str, before: ProjectedWorkspace | None, after: ProjectedWorkspace
+    ) -> Mapping[str, bytes | None]:
+        changes = workspace_fields.dump(before.workspace if before else None, after.workspace)
+        for change in after.landed:
+            changes[change_field(key, change.number)] = _pack(change)
+        for path, file in after.replaced:
+            changes[version_field(key, path, file.versions)] = _pack(file)
+        return changes
+
+    @override
+    def weigh(self, state: ProjectedWorkspace) -> int:
+        return workspace_fields.weight_of(state.workspace)
+
+    @override
+    def step(
+        self, state: ProjectedWorkspace, record: Record, now: int
+    ) -> tuple[ProjectedWorkspace, Sequence[Outgoing]]:
+        proposal = self._proposals.take(record)
+        before = state.workspace
+        after, verdict = fold(before, proposal, record.offset)
+        if after is before:
+            return state, ()
+        landed = change_of(proposal, verdict, record.offset)
+        if landed is None:
+            return msgspec.structs.replace(state, workspace=after), ()
+        replaced = [
+            (one.path, before.files[one.path]) for one in landed.files if after.files[one.path].versions
+        ]
+        return ProjectedWorkspace(
+            workspace=after, landed=(*state.landed, landed), replaced=(*state.replaced, *replaced)
+        ), ()
+
+
+def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change | None:
+    """Return the change that a record has become; None if it has not landed, or has changed nothing."""
+    proposed = record.payload
+    if not verdict.changed or verdict.answer is None or not isinstance(proposed, Proposed):
+        return None
+    approval = proposed.approval
+    merged_earlier = approval.merged_by if approval else None
+    return Change(
+        number=verdict.answer.change,
+        offset=offset,
+        job_id=record.job_id,
+        task_id=record.task_id,
+        round=record.round,
+        role=proposed.role,
+        agent_id=proposed.agent_id,
+        summary=proposed.summary,
+        timestamp=record.timestamp,
+        snapshot=proposed.snapshot,
+        began=proposed.began,
+        commit=proposed.commit,
+        taken_from=proposed.taken_from,
+        rules=proposed.rules,
+        weakened=proposed.weakened,
+        merged_by=proposed.merge.strategy if proposed.merge else merged_earlier,
+        files=verdict.changed,
+        message=proposed.message,
+        stamp=proposed.stamp,
+        reviewed_by=approval.approvers if approval else (),
+    )
+
+
+class ResultIndex(Silent[Stored]):
+    """The index of each task's offsets on `results`."""
+
+    name = RESULTS
+
+    def __init__(self, codec: Codec, topics: Topics) -> None:
+        self._codec = codec
+        self.topic = topics.results
+
+    @override
+    def empty(self, key: str) -> Stored:
+        return Stored()
+
+    @override
+    async def load(self, wanted: Mapping[str, Wanted[Stored]], read: ReadFields) -> Mapping[str, Stored]:
+        tasks = not_loaded(wanted)
+        raws = await read([results_field(task) for task in tasks]) if tasks else ()
+        return dict(zip(tasks, map(results_in, raws), strict=True))
+
+    @override
+    def dump(self, key: str, before: Stored | None, after: Stored) -> Mapping[str, bytes | None]:
+        return {results_field(key): _pack(after)}
+
+    @override
+    def weigh(self, state: Stored) -> int:
+        return STORED_BYTES
+
+    @override
+    def step(self, state: Stored, record: Record, now: int) -> tuple[Stored, Sequence[Outgoing]]:
+        result = decoded(self._codec, record, StoredResult)
+        if result.is_draft:
+            return _with_draft(state, result, record.offset), ()
+        round_ = result.proposal.round
+        if round_ < state.round:
+            return state, ()
+        earlier = state.offsets[1 - MAX_RESULTS :] if round_ == state.round else ()
+        return msgspec.structs.replace(state, round=round_, offsets=(*earlier, record.offset)), ()
+
+
+def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
+    """Index a draft or a part of one. Only a complete draft replaces the previous one."""
+    round_, part = draft.proposal.round, draft.part
+    if round_ < state.draft_round:
+        return state
+    offsets: tuple[int, ...] = (offset,)
+    if part is not None:
+        earlier = state.parts if part.sha256 == state.incomplete else ()
+        if part.number != len(earlier):
+            return state
+        offsets = (*earlier, offset)
+        if len(offsets) < part.count:
+            return msgspec.structs.replace(state, incomplete=part.sha256, parts=offsets)
+    return msgspec.structs.replace(state, draft_round=round_, draft=offsets, incomplete="", parts=())
+
+
+def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, ProjectedWorkspace]]) -> list[str]:
+    """Return the fields that tasks wait for and that have changed: files, and rounds of tasks.
+
+    Args:
+        states: workspaces by name, before and after, as the fold engine has stored them.
+    """
+    found: list[str] = []
+    for name, (before, after) in states.items():
+        found += (file_field(name, file.path) for change in after.landed for file in change.files)
+        rounds = after.workspace.rounds.changed_since(before.workspace.rounds if before else None)
+        found += (round_field(name, task_id) for task_id in rounds)
+    return found
+
+
+class ChangePublisher(Observer[ProjectedWorkspace]):
+    """Publishes what has changed, once it can be read: the `Observer` of the projection of workspaces."""
+
+    def __init__(self, publish: Callable[[Sequence[str]], Awaitable[None]]) -> None:
+        """`publish` is given the names of fields."""
+        self._publish = publish
+
+    @override
+    async def stored(self, changes: Changes[ProjectedWorkspace]) -> None:
+        await self._publish([field for states in changes.values() for field in changed_fields(states)])
+
+    @override
+    def revoked(self, partition: int) -> None:
+        """Nothing is kept."""

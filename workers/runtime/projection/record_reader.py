@@ -1,0 +1,46 @@
+"""Reads single records of `proposals` and `results`, by their offsets."""
+
+from dataclasses import dataclass
+
+from codeconvoy.schemas.encoding.codec import Codec
+from codeconvoy.schemas.errors import BusError, Unavailable
+from codeconvoy.schemas.proposals import ProposalRecord, StoredResult
+from codeconvoy.schemas.topics import Topics, partition_of
+from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartition
+from codeconvoy.workers.runtime.bus.records import decoded
+
+READ_SECONDS = 10.0
+"""The timeout for reading one record."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecordReader:
+    """Reads records that some projection has pointed to. Every call may raise Unavailable."""
+
+    reader: Reader
+    codec: Codec
+    topics: Topics
+
+    async def proposal(self, workspace: str, offset: int) -> ProposalRecord | None:
+        """Return the record of a workspace at this offset; None if it is not on the log any more."""
+        record = await self._read(self.topics.proposals, workspace, offset)
+        return decoded(self.codec, record, ProposalRecord) if record is not None else None
+
+    async def result(self, task_id: str, offset: int) -> StoredResult | None:
+        """Return the result of a task at this offset; None if it is not on the log any more."""
+        record = await self._read(self.topics.results, task_id, offset)
+        return decoded(self.codec, record, StoredResult) if record is not None else None
+
+    async def _read(self, topic: str, key: str, offset: int) -> Record | None:
+        at = TopicPartition(topic, partition_of(key, self.topics.partitions))
+        try:
+            records = await self.reader.read(at, offset, 1, READ_SECONDS)
+        except BusError:
+            first, _ = await self.reader.watermarks(at)
+            if offset < first:
+                return None
+            raise
+        if not records:
+            reason = f"{topic}/{at.partition} gave no record within {READ_SECONDS:.0f} s"
+            raise Unavailable("broker", reason, "See `convoy doctor`")
+        return records[0] if records[0].offset == offset else None

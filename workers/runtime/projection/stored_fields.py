@@ -1,0 +1,88 @@
+"""Reads fields of the projection, once it is as far as the reader needs it."""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import poll
+from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
+from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore
+
+WAIT_SECONDS = 30.0
+"""How long a read waits for the projection to catch up."""
+PAUSES = (0.01, 0.1)
+"""Seconds between two looks, at first and at last."""
+
+Fields = Sequence[bytes | None]
+
+
+@dataclass(frozen=True, slots=True)
+class StoredFields:
+    """The fields of one projection. It can't be read while it is being rebuilt: half of it would look like
+    an earlier state."""
+
+    store: StateStore
+    seconds: float = WAIT_SECONDS
+    """How long a read waits."""
+
+    async def read(
+        self,
+        partition: int,
+        names: Sequence[str],
+        is_enough: Callable[[int, Fields], bool] = lambda offset, fields: True,
+        wanted: str = "the end of the log",
+    ) -> Fields:
+        """Fields of a partition, all as of one moment.
+
+        Args:
+            partition: its number.
+            names: of the fields.
+            is_enough: whether the projection is far enough, by the next offset that it reads and the fields.
+            wanted: what that is, for the message.
+
+        Raises:
+            Unavailable: it does not get so far in time, or Redis can't be reached.
+        """
+        is_live = False
+
+        async def load() -> Fields | None:
+            nonlocal is_live
+            loaded = await self.store.load(partition, (LIVE, *names))
+            is_live, fields = loaded.fields[0] is not None, loaded.fields[1:]
+            return fields if is_live and is_enough(loaded.offset, fields) else None
+
+        if (fields := await poll(load, PAUSES, self.seconds)) is not None:
+            return fields
+        state = f"has not reached {wanted}" if is_live else "is being rebuilt"
+        remedy = "See `convoy doctor`. After an upgrade, restart the whole fleet"
+        raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
+
+
+class LogEnds:
+    """Reads the ends of a log's partitions. Concurrent callers share one request.
+
+    A question is answered by a request that begins after it was asked.
+    """
+
+    def __init__(self, reader: Reader, topic: str, partitions: int) -> None:
+        self._reader = reader
+        self._partitions = [TopicPartition(topic, number) for number in range(partitions)]
+        self._next: asyncio.Task[Mapping[TopicPartition, int]] | None = None
+        self._asking = asyncio.Lock()
+
+    async def end(self, partition: int) -> int:
+        """Return the offset that the next record of a partition will have.
+
+        Raises:
+            Unavailable: the broker can't be reached.
+        """
+        if self._next is None:
+            self._next = asyncio.create_task(self._ask())
+        ends = await asyncio.shield(self._next)
+        return ends[self._partitions[partition]]
+
+    async def _ask(self) -> Mapping[TopicPartition, int]:
+        async with self._asking:
+            self._next = None
+            return await self._reader.ends(self._partitions)

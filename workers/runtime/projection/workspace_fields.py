@@ -1,0 +1,204 @@
+"""How a workspace lies in the hash of its partition.
+
+    w:WORKSPACE             the head: where it began, the number of its last change, and its gate
+    f:WORKSPACE:PATH        what a path holds
+    n:WORKSPACE:NAME        the spellings of a name (see `path_names`)
+    r:WORKSPACE:TASK        the latest round of a task
+    e:WORKSPACE:JOB         how far the end of a job has come
+    forgotten:WORKSPACE     a mark: all of these were erased, and the log was kept
+
+So a record costs as much as what it looks at, however large the workspace is and however long its log. What
+was looked for and is not there is remembered as a default value, which is never written.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.results import Published
+from codeconvoy.schemas.workspace.landing import RequiredKeys, required_keys
+from codeconvoy.schemas.workspace.path_names import Spelling
+from codeconvoy.schemas.workspace.state import (
+    NEW_GATE,
+    NO_FILE,
+    NO_ROUND,
+    OPEN,
+    Base,
+    File,
+    GateState,
+    JobEnd,
+    Round,
+    Workspace,
+)
+from codeconvoy.workers.runtime.bus.records import ReadAhead
+from codeconvoy.workers.runtime.engine.fold_consumer import Wanted
+from codeconvoy.workers.runtime.store.reads import ReadFields
+
+_HEAD = "w:"
+FORGOTTEN = "forgotten:"
+PART_BYTES = 500
+"""About what a path, name, round or job takes in memory."""
+
+
+class _Part(NamedTuple):
+    """One of a workspace's maps."""
+
+    name: str
+    """The field of `Workspace` and of `RequiredKeys`."""
+    prefix: str
+    kind: Any
+    absent: Any
+    """The value of a key that is not stored."""
+
+
+_PARTS = (
+    _Part("files", "f:", File, NO_FILE),
+    _Part("names", "n:", tuple[Spelling, ...], ()),
+    _Part("rounds", "r:", Round, NO_ROUND),
+    _Part("jobs", "e:", JobEnd, OPEN),
+)
+
+
+class Head(msgspec.Struct, frozen=True, array_like=True):
+    """A workspace without its maps."""
+
+    base: Base | None = None
+    changes: int = 0
+    published: Published | None = None
+    gate: GateState = NEW_GATE
+
+
+def head_field(workspace: str) -> str:
+    """Return the name of the field of a workspace's head."""
+    return _HEAD + workspace
+
+
+def forgotten_field(workspace: str) -> str:
+    """Return the name of the field that marks an erased workspace."""
+    return FORGOTTEN + workspace
+
+
+def file_field(workspace: str, path: str) -> str:
+    """Return the name of the field of what a path holds."""
+    return f"f:{workspace}:{path}"
+
+
+def round_field(workspace: str, task_id: str) -> str:
+    """Return the name of the field of a task's latest round."""
+    return f"r:{workspace}:{task_id}"
+
+
+def job_field(workspace: str, job_id: str) -> str:
+    """Return the name of the field of a job's end."""
+    return f"e:{workspace}:{job_id}"
+
+
+def head_in(raw: bytes | None) -> Head:
+    """Return the head that the field holds."""
+    return _HEADS.decode(raw) if raw is not None else Head()
+
+
+def file_in(raw: bytes | None) -> File:
+    """Decode the field of a path."""
+    return _FILES.decode(raw) if raw is not None else NO_FILE
+
+
+def round_in(raw: bytes | None) -> Round:
+    """Return a task's latest round, by its field."""
+    return _ROUNDS.decode(raw) if raw is not None else NO_ROUND
+
+
+def job_in(raw: bytes | None) -> JobEnd:
+    """Return how far the end of a job has come, by its field."""
+    return _JOBS.decode(raw) if raw is not None else OPEN
+
+
+def weight_of(workspace: Workspace) -> int:
+    """About how many bytes the loaded parts take in memory."""
+    return PART_BYTES * (1 + sum(len(getattr(workspace, part.name)) for part in _PARTS))
+
+
+def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
+    """Return the fields that differ between two states of a workspace."""
+    changes: dict[str, bytes | None] = {}
+    for part in _PARTS:
+        was = getattr(before, part.name) if before is not None else None
+        for key, (old, now) in getattr(after, part.name).changed_since(was).items():
+            is_absent = now is None or now == part.absent
+            if not is_absent:
+                changes[f"{part.prefix}{after.name}:{key}"] = _pack(now)
+            elif old is not None and old != part.absent:
+                changes[f"{part.prefix}{after.name}:{key}"] = None
+    head = Head(after.base, after.changes, after.published, after.gate)
+    if before is None or head != Head(before.base, before.changes, before.published, before.gate):
+        changes[head_field(after.name)] = _pack(head)
+    return changes
+
+
+async def load_for(
+    proposals: ReadAhead[ProposalRecord], wanted: Mapping[str, Wanted[Workspace]], read: ReadFields
+) -> Mapping[str, Workspace]:
+    """Read what workspaces of one partition lack for the records that are folded next: see `FoldConsumer`."""
+    asked = {
+        name: (one.state, [*map(required_keys, proposals.peek(one.records))]) for name, one in wanted.items()
+    }
+    return await load(asked, read)
+
+
+async def load(
+    wanted: Mapping[str, tuple[Workspace | None, Sequence[RequiredKeys]]], read: ReadFields
+) -> Mapping[str, Workspace]:
+    """Read what workspaces of one partition lack for some records.
+
+    Args:
+        wanted: by name, the workspace as far as it is in memory, and what each record looks at.
+        read: reads fields of the partition.
+
+    Returns:
+        The workspaces with their missing parts. Those that lacked nothing are left out.
+    """
+    fields: list[str] = []
+    lacking: dict[str, list[list[str]]] = {}
+    for name, (known, asked) in wanted.items():
+        missing = [_missing(part, known, asked) for part in _PARTS]
+        if known is None or any(missing):
+            lacking[name] = missing
+            fields.append(head_field(name))
+            fields += [
+                f"{part.prefix}{name}:{key}"
+                for part, keys in zip(_PARTS, missing, strict=True)
+                for key in keys
+            ]
+    if not fields:
+        return {}
+    values = iter(await read(fields))
+    loaded: dict[str, Workspace] = {}
+    for name, missing in lacking.items():
+        head = head_in(next(values))
+        known = wanted[name][0] or Workspace(
+            name=name, base=head.base, changes=head.changes, published=head.published, gate=head.gate
+        )
+        parts: dict[str, Any] = {}
+        for part, decoder, keys in zip(_PARTS, _DECODERS, missing, strict=True):
+            found = {
+                key: part.absent if (raw := next(values)) is None else decoder.decode(raw) for key in keys
+            }
+            parts[part.name] = getattr(known, part.name).updated(found)
+        loaded[name] = msgspec.structs.replace(known, **parts)
+    return loaded
+
+
+def _missing(part: _Part, known: Workspace | None, needs: Sequence[RequiredKeys]) -> list[str]:
+    """Return the keys of one of its maps that the workspace lacks."""
+    there = getattr(known, part.name) if known is not None else {}
+    return sorted({key for one in needs for key in getattr(one, part.name) if key not in there})
+
+
+_pack = msgspec.msgpack.encode
+_HEADS = msgspec.msgpack.Decoder(Head)
+_FILES = msgspec.msgpack.Decoder(File)
+_ROUNDS = msgspec.msgpack.Decoder(Round)
+_JOBS = msgspec.msgpack.Decoder(JobEnd)
+_DECODERS = tuple(msgspec.msgpack.Decoder(part.kind) for part in _PARTS)

@@ -1,0 +1,150 @@
+"""Reads workspaces from the projection."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.proposals import ProposalRecord
+from codeconvoy.schemas.topics import partition_of
+from codeconvoy.schemas.workspace.landing import RequiredKeys
+from codeconvoy.schemas.workspace.state import File, Round, Workspace
+from codeconvoy.workers.runtime.bus.protocol import TopicPartition
+from codeconvoy.workers.runtime.projection import workspace_fields as ws
+from codeconvoy.workers.runtime.projection.contents import Contents
+from codeconvoy.workers.runtime.projection.fields import change_field, change_in, version_field, version_in
+from codeconvoy.workers.runtime.projection.protocol import (
+    Change,
+    SeenFile,
+    Snapshot,
+    Workspaces,
+    WorkspaceView,
+)
+from codeconvoy.workers.runtime.projection.stored_fields import Fields, StoredFields
+from codeconvoy.workers.runtime.store.reads import batches
+
+AT_ONCE = 1_000
+"""Changes or versions that are read together."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredWorkspaces(Workspaces):
+    """`Workspaces`, as the projector has stored them."""
+
+    fields: StoredFields
+    """The stored fields of the projection of workspaces."""
+    log_contents: Contents
+    partitions: int
+
+    @override
+    async def names(self) -> Sequence[str]:
+        prefix = ws.head_field("")
+        found = [
+            name.removeprefix(prefix)
+            for partition in range(self.partitions)
+            async for name, _ in self.fields.store.scan(partition, prefix)
+        ]
+        return sorted(found)
+
+    @override
+    async def view(self, workspace: str) -> WorkspaceView | None:
+        (raw,) = await self._read(workspace, [ws.head_field(workspace)])
+        head = ws.head_in(raw)
+        if head.base is None:
+            return None
+        return WorkspaceView(workspace, head.base, head.changes, head.published, head.gate)
+
+    @override
+    async def catch_up(self, workspace: str) -> None:
+        log, partition = self.log_contents.log, self._partition(workspace)
+        at = TopicPartition(log.topics.proposals, partition)
+        end = (await log.reader.ends([at]))[at]
+        await self.fields.read(partition, (), lambda offset, _: offset >= end, f"offset {end} of proposals")
+
+    @override
+    async def is_forgotten(self, workspace: str) -> bool:
+        (mark,) = await self._read(workspace, [ws.forgotten_field(workspace)])
+        return mark is not None
+
+    @override
+    async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
+        listed = await self._entries(workspace, paths, after)
+        found = await self.log_contents.fill(workspace, list(listed.files.values()))
+        return Snapshot(listed.number, {file.path: file for file in found})
+
+    @override
+    async def entries(self, workspace: str, paths: Sequence[str]) -> Snapshot:
+        return await self._entries(workspace, paths, 0)
+
+    async def _entries(self, workspace: str, paths: Sequence[str], after: int) -> Snapshot:
+        """Return the number of the last change and the files as it left them, in one read."""
+        names = [ws.head_field(workspace), *(ws.file_field(workspace, path) for path in paths)]
+        raw, *files = await self.fields.read(
+            self._partition(workspace),
+            names,
+            lambda _, fields: ws.head_in(fields[0]).changes >= after,
+            f"change {after} of {workspace}",
+        )
+        seen = (_seen(path, ws.file_in(file)) for path, file in zip(paths, files, strict=True))
+        return Snapshot(ws.head_in(raw).changes, {file.path: file for file in seen})
+
+    @override
+    async def changes(self, workspace: str, since: int = 0, until: int | None = None) -> Sequence[Change]:
+        (raw,) = await self._read(workspace, [ws.head_field(workspace)])
+        last = ws.head_in(raw).changes
+        numbers = range(since + 1, min(last, last if until is None else until) + 1)
+        fields = [change_field(workspace, number) for number in numbers]
+        return [change_in(one) for one in await self._read_all(workspace, fields)]
+
+    @override
+    async def versions(self, workspace: str, path: str) -> Sequence[SeenFile]:
+        (raw,) = await self._read(workspace, [ws.file_field(workspace, path)])
+        if raw is None:
+            return ()
+        now = ws.file_in(raw)
+        fields = [version_field(workspace, path, number) for number in range(now.versions)]
+        before = [version_in(one) for one in await self._read_all(workspace, fields)]
+        return [_seen(path, file) for file in (*before, now)]
+
+    @override
+    async def contents(self, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
+        return await self.log_contents.fill(workspace, files)
+
+    @override
+    async def cache_contents(self, record: ProposalRecord) -> None:
+        await self.log_contents.cache_contents(record)
+
+    @override
+    async def round(self, workspace: str, task_id: str) -> Round:
+        (raw,) = await self._read(workspace, [ws.round_field(workspace, task_id)])
+        return ws.round_in(raw)
+
+    @override
+    async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
+        name = workspace.name
+        return (await ws.load({name: (workspace, [needs])}, partial(self._read, name))).get(name, workspace)
+
+    @override
+    async def has_ended(self, workspace: str, job_id: str) -> bool:
+        (raw,) = await self._read(workspace, [ws.job_field(workspace, job_id)])
+        return ws.job_in(raw).answer is not None
+
+    def _partition(self, workspace: str) -> int:
+        return partition_of(workspace, self.partitions)
+
+    async def _read(self, workspace: str, names: Sequence[str]) -> Fields:
+        return await self.fields.read(self._partition(workspace), names)
+
+    async def _read_all(self, workspace: str, names: Sequence[str]) -> list[bytes]:
+        """Fields that are there, unless the projection was lost since their names were read."""
+        found = [raw for some in batches(names, AT_ONCE) for raw in await self._read(workspace, some)]
+        there = [raw for raw in found if raw is not None]
+        if len(there) < len(names):
+            raise Unavailable("projection", "it was lost, and is being rebuilt", "Wait a moment")
+        return there
+
+
+def _seen(path: str, file: File) -> SeenFile:
+    return SeenFile(path, file.entry, file.change, file.offset)

@@ -39,7 +39,7 @@ class Switches(Part, frozen=True, kw_only=True):
     """The job gets heartbeats, and pauses move its deadlines."""
 
 
-class Submissions(Part, frozen=True, kw_only=True):
+class SubmissionState(Part, frozen=True, kw_only=True):
     """The submissions of a job, and their answer. The rules are in `replies`."""
 
     first: Submission = Submission()
@@ -69,7 +69,7 @@ class GateUse(Part, frozen=True, kw_only=True):
     """A change has landed through the gate since that task was dispatched."""
 
 
-class Inbox(Part, frozen=True, kw_only=True):
+class InboxState(Part, frozen=True, kw_only=True):
     """The messages and questions that a job has yet to deal with. The rules are in `talk`."""
 
     addressed: tuple[str, ...] = ()
@@ -86,7 +86,7 @@ class WorkPause(Part, frozen=True, kw_only=True):
     """The time when the pause ends unless it is reported again, by the worker's clock."""
 
 
-class Pauses(Part, frozen=True, kw_only=True):
+class PauseState(Part, frozen=True, kw_only=True):
     """The time in which a job could not run. The rules are in `pauses`."""
 
     seen_at: int = 0
@@ -123,7 +123,7 @@ class Dependencies(Part, frozen=True, kw_only=True):
     """The task's needs have not been met, so it was never dispatched."""
 
 
-class Wait(Part, frozen=True, kw_only=True):
+class WaitState(Part, frozen=True, kw_only=True):
     """The progress of a task's wait, which can extend its deadline. The rules are in `deadlines`."""
 
     answered_before: int = 0
@@ -138,7 +138,7 @@ class Wait(Part, frozen=True, kw_only=True):
         return self.updated(reminders=self.reminders + 1)
 
 
-class Conflict(Part, frozen=True, kw_only=True):
+class ConflictState(Part, frozen=True, kw_only=True):
     """The resolution of a task's conflict. The rules are in `rounds`."""
 
     merge: MergeBegun | None = None
@@ -179,7 +179,7 @@ class Discussion(Part, frozen=True, kw_only=True):
     """The approval of the latest held proposal, until that has landed."""
 
 
-class Conversation(Part, frozen=True, kw_only=True):
+class ConversationState(Part, frozen=True, kw_only=True):
     """The exchange between a task's agent and the user. The rules are in `talk`."""
 
     question: AgentQuestion | None = None

@@ -2,9 +2,9 @@
 
 A review has a subject. Whether it comes before or after landing is a property of the subject:
 
-    subject                  stages                   accepted    discarded
-    `review_held.Proposal`   test ─▶ run ─▶ review    it lands    it never lands
-    `review_landed.File`     review ─▶ test ─▶ run    it stays    it is reverted
+    subject                          stages                   accepted    discarded
+    `review_held.ReviewedProposal`   test ─▶ run ─▶ review    it lands    it never lands
+    `review_landed.ReviewedFile`     review ─▶ test ─▶ run    it stays    it is reverted
 
 A rejection sends the change back to its author with the feedback. The change is discarded if the author has
 no round left, or if there is nothing to correct because votes are missing.

@@ -57,7 +57,7 @@ def on_held(step: Step, state: TaskState, answer: Answer) -> None:
         reason="",
         troubles=(),
     )
-    proposal = Proposal(step, author, acceptance)
+    proposal = ReviewedProposal(step, author, acceptance)
     if step.job.ends_as is not None:
         proposal.discard(step.job.reason)
     elif state.task.round - acceptance.round >= MAX_OVERTAKEN:
@@ -78,7 +78,7 @@ def advance_held(step: Step, author_id: str) -> None:
     states = [step.tasks[task_id] for task_id in acceptance.tasks]
     if any(state.status.is_open for state in states):
         return
-    proposal, stage = Proposal(step, author, acceptance), _STAGES[type(states[0].task.work)]
+    proposal, stage = ReviewedProposal(step, author, acceptance), _STAGES[type(states[0].task.work)]
     if step.job.ends_as is not None and stage is not Stage.REVIEW:
         proposal.discard(step.job.reason)
     else:
@@ -88,7 +88,7 @@ def advance_held(step: Step, author_id: str) -> None:
 _STAGES = {AddTestsWork: Stage.TEST, TrialWork: Stage.RUN, ReviewWork: Stage.REVIEW}
 
 
-class Proposal(Subject):
+class ReviewedProposal(Subject):
     """A held proposal, which lands only if it is accepted."""
 
     stages = (Stage.TEST, Stage.RUN, Stage.REVIEW)

@@ -31,7 +31,7 @@ def failures_of(states: Sequence[TaskState]) -> str:
     return "; ".join(f"{one.task.role}: {one.reason}" for one in states if one.status is not TaskStatus.DONE)
 
 
-class File(Subject):
+class ReviewedFile(Subject):
     """The file of a unit, whose changes have landed already."""
 
     stages = (Stage.REVIEW, Stage.TEST, Stage.RUN)

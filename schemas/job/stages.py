@@ -15,7 +15,7 @@ import msgspec
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.review import continue_review, start_review
-from codeconvoy.schemas.job.review_landed import File, failures_of
+from codeconvoy.schemas.job.review_landed import ReviewedFile, failures_of
 from codeconvoy.schemas.job.state import Stage, Unit
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.test_paths import test_path_for
@@ -48,7 +48,7 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
             if retried.get(number - 1, _NEW).is_done:
                 step.put_unit(unit, stage=Stage.DONE)
             else:
-                File(step, unit).write_tests(spec.role, spec.goal)
+                ReviewedFile(step, unit).write_tests(spec.role, spec.goal)
 
 
 def edit_unit_id(spec: TaskSpec, number: int) -> str:
@@ -105,9 +105,9 @@ def advance(step: Step, unit_id: str) -> None:
         case Stage.GENERATE:
             _after_generate(step, unit, failures_of(states))
         case Stage.REVERT:
-            File(step, unit).after_revert(states[0])
+            ReviewedFile(step, unit).after_revert(states[0])
         case stage:
-            continue_review(File(step, unit), stage, states)
+            continue_review(ReviewedFile(step, unit), stage, states)
 
 
 def _after_generate(step: Step, unit: Unit, failures: str) -> None:
@@ -118,7 +118,7 @@ def _after_generate(step: Step, unit: Unit, failures: str) -> None:
 
 
 def _review(step: Step, unit: Unit) -> None:
-    start_review(File(step, msgspec.structs.replace(unit, reviewed=-1, tested=-1)))
+    start_review(ReviewedFile(step, msgspec.structs.replace(unit, reviewed=-1, tested=-1)))
 
 
 def judgements(unit: Unit) -> Iterator[Judged]:

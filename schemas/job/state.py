@@ -202,12 +202,12 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     """The digests of the users' commands that the task has taken, by an id of their key."""
 
     dependencies: parts.Dependencies = parts.Dependencies()
-    wait: parts.Wait = parts.Wait()
-    conflict: parts.Conflict = parts.Conflict()
+    wait: parts.WaitState = parts.WaitState()
+    conflict: parts.ConflictState = parts.ConflictState()
     acceptance: parts.Acceptance | None = None
     """Set from the moment that the task's proposal is held until its agent works again."""
     discussion: parts.Discussion = parts.Discussion()
-    conversation: parts.Conversation = parts.Conversation()
+    conversation: parts.ConversationState = parts.ConversationState()
     extra_rounds: parts.ExtraRounds = parts.ExtraRounds()
 
     @property
@@ -394,11 +394,11 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     """The latest runs of `prepare`. No rule of the fold reads them."""
 
     switches: parts.Switches = parts.Switches()
-    submissions: parts.Submissions = parts.Submissions()
+    submissions: parts.SubmissionState = parts.SubmissionState()
     slots: parts.AgentSlots = parts.AgentSlots()
     gate: parts.GateUse = parts.GateUse()
-    inbox: parts.Inbox = parts.Inbox()
-    pauses: parts.Pauses = parts.Pauses()
+    inbox: parts.InboxState = parts.InboxState()
+    pauses: parts.PauseState = parts.PauseState()
     closing: parts.Closing = parts.Closing()
 
     def pause_reason(self, now: int) -> str:

@@ -1,9 +1,9 @@
 """A process that hosts a mock Kafka: it prints the address, and ends when its standard input closes.
 
-`python -m codeconvoy.orchestrator.hosting.local.embedded_kafka` starts librdkafka's mock cluster, which is part of
-the confluent-kafka wheel, prints `127.0.0.1:PORT` and lives until its standard input closes (its
-parent's end closes it too) or SIGTERM. It keeps everything in memory, see `KafkaBus(embedded=True)`
-for what it lacks.
+`python -m codeconvoy.orchestrator.hosting.local.embedded_kafka` starts librdkafka's mock cluster, which is
+part of the confluent-kafka wheel, prints `127.0.0.1:PORT` and lives until its standard input closes (its
+parent's end closes it too) or SIGTERM. It keeps everything in memory, see `KafkaBus(embedded=True)` for what
+it lacks.
 """
 
 import signal

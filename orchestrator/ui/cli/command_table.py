@@ -10,7 +10,7 @@ from typing import Any
 import typer
 
 
-class Panel(StrEnum):
+class HelpSection(StrEnum):
     """The sections of `convoy --help`."""
 
     START = "Start here"
@@ -27,14 +27,14 @@ class Command:
 
     module: str
     function: str
-    panel: Panel
+    section: HelpSection
     settings: Mapping[str, Any] = field(default_factory=dict)
     """Further arguments of `Typer.command`."""
 
     def add_to(self, app: typer.Typer, name: str) -> None:
         """Import the command, and add it to a command line."""
         function = getattr(_load(self.module), self.function)
-        app.command(name, rich_help_panel=self.panel, **self.settings)(function)
+        app.command(name, rich_help_panel=self.section, **self.settings)(function)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Group:
     module: str
     functions: Mapping[str, str]
     """The function of each subcommand."""
-    panel: Panel
+    section: HelpSection
     help: str
 
     def add_to(self, app: typer.Typer, name: str) -> None:
@@ -52,7 +52,7 @@ class Group:
         group = typer.Typer(no_args_is_help=True, rich_markup_mode="markdown")
         for subcommand, function in self.functions.items():
             group.command(subcommand)(getattr(_load(self.module), function))
-        app.add_typer(group, name=name, help=self.help, rich_help_panel=self.panel)
+        app.add_typer(group, name=name, help=self.help, rich_help_panel=self.section)
 
 
 def _load(module: str) -> ModuleType:
@@ -66,62 +66,62 @@ _UNPARSED = {
 }
 
 COMMANDS: Mapping[str, Command | Group] = {
-    "init": Command("init", "init", Panel.START),
-    "up": Command("up", "up", Panel.START),
-    "run": Command("run", "run", Panel.START),
-    "submit": Command("run", "submit_job", Panel.START),
-    "watch": Command("jobs", "watch", Panel.START),
-    "jobs": Command("jobs", "jobs", Panel.JOBS),
-    "cancel": Command("jobs", "cancel_job", Panel.JOBS),
-    "status": Command("status", "status", Panel.START),
-    "down": Command("status", "down", Panel.START),
-    "board": Command("board", "board", Panel.START),
-    "plan": Command("plan", "plan", Panel.START),
-    "retry": Command("retry", "retry_job", Panel.JOBS),
-    "tasks": Command("tasks", "tasks", Panel.JOBS),
+    "init": Command("init", "init", HelpSection.START),
+    "up": Command("up", "up", HelpSection.START),
+    "run": Command("run", "run", HelpSection.START),
+    "submit": Command("run", "submit_job", HelpSection.START),
+    "watch": Command("jobs", "watch", HelpSection.START),
+    "jobs": Command("jobs", "jobs", HelpSection.JOBS),
+    "cancel": Command("jobs", "cancel_job", HelpSection.JOBS),
+    "status": Command("status", "status", HelpSection.START),
+    "down": Command("status", "down", HelpSection.START),
+    "board": Command("board", "board", HelpSection.START),
+    "plan": Command("plan", "plan", HelpSection.START),
+    "retry": Command("retry", "retry_job", HelpSection.JOBS),
+    "tasks": Command("tasks", "tasks", HelpSection.JOBS),
     "task": Group(
         "tasks",
         {"show": "show", "rescue": "rescue_draft"},
-        Panel.JOBS,
+        HelpSection.JOBS,
         "Show a task, or rescue the edits of a failed one.",
     ),
-    "tell": Command("talk", "tell_agent", Panel.JOBS),
-    "answer": Command("talk", "answer_agent", Panel.JOBS),
-    "output": Command("output", "show_output", Panel.JOBS),
-    "undo": Command("undo", "undo_job", Panel.JOBS),
-    "publish": Command("publish", "publish_job", Panel.JOBS),
-    "pr": Group("pr", {"fix": "fix"}, Panel.JOBS, "Work on the pull request of a job."),
+    "tell": Command("talk", "tell_agent", HelpSection.JOBS),
+    "answer": Command("talk", "answer_agent", HelpSection.JOBS),
+    "output": Command("output", "show_output", HelpSection.JOBS),
+    "undo": Command("undo", "undo_job", HelpSection.JOBS),
+    "publish": Command("publish", "publish_job", HelpSection.JOBS),
+    "pr": Group("pr", {"fix": "fix"}, HelpSection.JOBS, "Work on the pull request of a job."),
     "conflicts": Group(
         "conflicts",
         {"list": "list_conflicts", "show": "show", "resolve": "resolve_conflict"},
-        Panel.JOBS,
+        HelpSection.JOBS,
         "List, show and resolve conflicts that wait for a person.",
     ),
-    "approve": Command("decide", "approve", Panel.JOBS),
-    "reject": Command("decide", "reject", Panel.JOBS),
-    "why": Command("why", "why", Panel.HISTORY),
-    "state": Command("inspect", "state", Panel.HISTORY),
-    "log": Command("inspect", "log", Panel.HISTORY),
-    "audit": Command("audit", "audit_command", Panel.HISTORY),
-    "orchestrator": Command("processes", "orchestrator", Panel.PROCESSES),
-    "projector": Command("processes", "projector", Panel.PROCESSES),
-    "detector": Command("processes", "detector", Panel.PROCESSES),
-    "worker": Command("processes", "worker", Panel.PROCESSES),
-    "host": Command("processes", "host", Panel.PROCESSES),
-    "doctor": Command("doctor", "doctor", Panel.START),
-    "roles": Command("doctor", "roles", Panel.OPERATIONS),
-    "acl": Command("acl", "acl", Panel.OPERATIONS),
+    "approve": Command("decide", "approve", HelpSection.JOBS),
+    "reject": Command("decide", "reject", HelpSection.JOBS),
+    "why": Command("why", "why", HelpSection.HISTORY),
+    "state": Command("inspect", "state", HelpSection.HISTORY),
+    "log": Command("inspect", "log", HelpSection.HISTORY),
+    "audit": Command("audit", "audit_command", HelpSection.HISTORY),
+    "orchestrator": Command("processes", "orchestrator", HelpSection.PROCESSES),
+    "projector": Command("processes", "projector", HelpSection.PROCESSES),
+    "detector": Command("processes", "detector", HelpSection.PROCESSES),
+    "worker": Command("processes", "worker", HelpSection.PROCESSES),
+    "host": Command("processes", "host", HelpSection.PROCESSES),
+    "doctor": Command("doctor", "doctor", HelpSection.START),
+    "roles": Command("doctor", "roles", HelpSection.OPERATIONS),
+    "acl": Command("acl", "acl", HelpSection.OPERATIONS),
     "dlq": Group(
         "dlq",
         {"list": "list_letters", "show": "show_letter", "retry": "retry_letters", "skip": "skip_record"},
-        Panel.OPERATIONS,
+        HelpSection.OPERATIONS,
         "List, show and retry records that could not be handled.",
     ),
-    "rebuild": Command("rebuild", "rebuild_projection", Panel.OPERATIONS),
-    "migrate": Command("migrate", "migrate", Panel.OPERATIONS),
-    "clean": Command("clean", "clean", Panel.OPERATIONS),
-    "forget": Command("forget", "forget", Panel.OPERATIONS),
-    "shell": Command("shell", "shell", Panel.ALONE, _OPTIONS_FIRST),
-    "merge": Command("merge", "merge", Panel.ALONE, _UNPARSED),
+    "rebuild": Command("rebuild", "rebuild_projection", HelpSection.OPERATIONS),
+    "migrate": Command("migrate", "migrate", HelpSection.OPERATIONS),
+    "clean": Command("clean", "clean", HelpSection.OPERATIONS),
+    "forget": Command("forget", "forget", HelpSection.OPERATIONS),
+    "shell": Command("shell", "shell", HelpSection.ALONE, _OPTIONS_FIRST),
+    "merge": Command("merge", "merge", HelpSection.ALONE, _UNPARSED),
 }
-"""The commands by name, in the order in which each panel of `convoy --help` lists them."""
+"""The commands by name, in the order in which each section of `convoy --help` lists them."""

@@ -14,7 +14,7 @@ from codeconvoy.workers.isolation.checkouts.overlay import Overlay
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
-from codeconvoy.workers.isolation.checkouts.working_tree import WorkingTree, updating
+from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
 
@@ -31,7 +31,7 @@ class Checkout:
             overlay: the mount at the directory. Only the difference from its layer is written.
         """
         self.path = path
-        self._work = WorkingTree(path, tree, overlay)
+        self._work = CheckoutFiles(path, tree, overlay)
         self._mover = Mover(self._work, newer)
 
     @property

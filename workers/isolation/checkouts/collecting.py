@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.checkouts.git_directory import (
 )
 from codeconvoy.workers.isolation.checkouts.listing import Listing
 from codeconvoy.workers.isolation.checkouts.update import FileChange
-from codeconvoy.workers.isolation.checkouts.working_tree import WorkingTree
+from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles
 from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
@@ -40,7 +40,7 @@ class Collected:
     """Files that can't be proposed, with the reason. If that is `TOO_LARGE`, the edits are not whole."""
 
 
-class Edits(NamedTuple):
+class Differences(NamedTuple):
     """How the files differ from the snapshot."""
 
     changes: tuple[FileChange, ...]
@@ -48,7 +48,7 @@ class Edits(NamedTuple):
     """Files that can't be proposed, with the reason."""
 
 
-def collect(work: WorkingTree, limit: int) -> Collected:
+def collect(work: CheckoutFiles, limit: int) -> Collected:
     """Collect the edits, with up to `limit` bytes of contents, and the reads."""
     listing = work.list()
     made = find_edits(work, listing, limit)
@@ -67,7 +67,7 @@ def collect(work: WorkingTree, limit: int) -> Collected:
     )
 
 
-def _unusable_git_state(work: WorkingTree) -> dict[str, str]:
+def _unusable_git_state(work: CheckoutFiles) -> dict[str, str]:
     """Find changes in `.git` because of which the files are not the program's whole work."""
     found = {
         path: f"only a person can move the submodule to commit {commit}"
@@ -79,7 +79,7 @@ def _unusable_git_state(work: WorkingTree) -> dict[str, str]:
     return found
 
 
-def find_edits(work: WorkingTree, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> Edits:
+def find_edits(work: CheckoutFiles, listing: Listing, room: int = MAX_PROPOSAL_BYTES) -> Differences:
     """Find the files that differ from the snapshot."""
     edits: list[FileChange] = []
     left_out = dict(listing.left_out)
@@ -120,7 +120,7 @@ def find_edits(work: WorkingTree, listing: Listing, room: int = MAX_PROPOSAL_BYT
     gone = listing.gone - left_out.keys()
     left_out |= {path: obstacle for path in gone if (obstacle := work.tree.obstacle(path))}
     edits += [FileChange(path, work.tree.files[path], None, None) for path in sorted(gone - left_out.keys())]
-    return Edits(tuple(edits), left_out)
+    return Differences(tuple(edits), left_out)
 
 
 def mode_of(about: os.stat_result) -> Mode:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from codeconvoy.workers.isolation.checkouts.collecting import Edits, find_edits
+from codeconvoy.workers.isolation.checkouts.collecting import Differences, find_edits
 from codeconvoy.workers.isolation.checkouts.git_directory import (
     current_branch,
     detached_at,
@@ -20,7 +20,7 @@ from codeconvoy.workers.isolation.checkouts.own_commits import MOVED_COMMITS
 from codeconvoy.workers.isolation.checkouts.replacement import replace_files
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, Move, plan_move, with_edits
-from codeconvoy.workers.isolation.checkouts.working_tree import WorkingTree, updating
+from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
 from codeconvoy.workers.isolation.sandbox.directory import Directory, give
 
 _ATTEMPTS = 3
@@ -57,11 +57,11 @@ class Newer(Protocol):
 class Mover:
     """Moves one checkout."""
 
-    def __init__(self, work: WorkingTree, newer: Newer) -> None:
+    def __init__(self, work: CheckoutFiles, newer: Newer) -> None:
         self._work, self._newer = work, newer
 
     async def move_to(self, number: int, *, with_markers: bool) -> Moved:
-        """See `Checkout.move_to`."""
+        """Move as far as `Checkout.move_to` describes, and try again if the program was in the way."""
         work = self._work
         with Directory(work.path) as directory:
             # The old files would be taken for edits, and the way back would drop the changes of others.
@@ -107,7 +107,7 @@ class Mover:
         found = best.conflicts or conflicts
         return Moved(best.tree.number, tuple(sorted(updated)), tuple(sorted(merged)), found)
 
-    def _apply(self, move: Move, listing: Listing, made: Edits, *, clear: bool) -> bool:
+    def _apply(self, move: Move, listing: Listing, made: Differences, *, clear: bool) -> bool:
         """Write a newer snapshot. False if the program has just changed one of the files, or something else
         is in the way that `clear` would remove."""
         work = self._work
@@ -134,7 +134,7 @@ class Mover:
         written: Mapping[str, os.stat_result],
         listing: Listing,
         directory: Directory,
-        made: Edits,
+        made: Differences,
     ) -> None:
         """Make the newer snapshot the base of the checkout, and of its `.git`."""
         work = self._work
@@ -169,7 +169,7 @@ class Mover:
         ):
             work.index.rewritten(indexed, index)
 
-    def _committed(self, move: Move, made: Edits) -> Iterator[FileChange]:
+    def _committed(self, move: Move, made: Differences) -> Iterator[FileChange]:
         """Yield the edits that a program has added to its own commits, as they are after a move."""
         for edit in made.changes:
             if self._work.index.holds(edit.path, edit.after):

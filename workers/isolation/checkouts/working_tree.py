@@ -16,7 +16,7 @@ from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS, Read
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
 
-class WorkingTree:
+class CheckoutFiles:
     """The directory of a checkout, with the snapshot that its files are compared with."""
 
     def __init__(self, path: Path, tree: SnapshotTree, overlay: Overlay | None) -> None:

@@ -67,7 +67,7 @@ def objection_to(
         brief = _brief(named, len(made.left_out))
         has_secret = any(OUT_OF_GIT in why for why in made.left_out.values())
         message = messages.secret_message(named) if has_secret else messages.left_out_message(named)
-        return Objection(f"what it made can't be taken: {brief}", message, is_final=True)
+        return Objection(f"these edits can't land: {brief}", message, is_final=True)
     if not has_work:
         said = progress.summary.strip()[:MAX_QUOTE_CHARS]
         reason = (

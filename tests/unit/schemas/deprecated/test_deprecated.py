@@ -79,6 +79,15 @@ def test_a_moved_field_of_a_state_can_be_passed_and_read(name, old):
     assert getattr(state, old) == attrgetter(MOVED_FIELDS[name][old])(state) == "value"
 
 
+def test_the_flat_fields_of_votes_and_pauses_stay():
+    # No recording has these fields, so the test of the interface does not miss them.
+    task = job_state.TaskState(task=None, unit="", votes=1, reply=2, approval=3)
+    assert (task.discussion.votes, task.discussion.reply, task.discussion.approval) == (1, 2, 3)
+    job = job_state.JobState(job_id="j", seen_at=1, paused_until=2, paused_ms=3, pause=4)
+    assert (job.pauses.seen_at, job.pauses.until, job.pauses.total_ms, job.pauses.reported) == (1, 2, 3, 4)
+    assert (job.remembers_votes, job.has_pauses) == (False, False)
+
+
 def test_old_metrics_follow_their_successors():
     registry = CollectorRegistry()
     engine = EngineMetrics(Families(registry), "isort")

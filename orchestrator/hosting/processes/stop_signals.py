@@ -12,6 +12,16 @@ from contextlib import AbstractContextManager, contextmanager
 from types import FrameType
 
 _UNWINDING = (signal.SIGTERM, signal.SIGHUP)
+_REPEAT_SECONDS = 0.5
+"""Until a signal is sent again whose exception was dropped: the finalizer has returned by then."""
+
+
+class _Terminated(SystemExit):
+    """Unwinds the stack after a signal."""
+
+    def __init__(self, number: int) -> None:
+        super().__init__(128 + number)
+        self.number = number
 
 
 def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> AbstractContextManager[None]:
@@ -60,12 +70,24 @@ def terminating() -> Iterator[None]:
     def end(number: int, frame: FrameType | None) -> None:
         for each in _UNWINDING:
             signal.signal(each, signal.SIG_IGN)
-        raise SystemExit(128 + number)
+        raise _Terminated(number)
 
+    def repeat_dropped(dropped: "sys.UnraisableHookArgs") -> None:
+        # A handler runs wherever the main thread is. In a finalizer or a weak reference's callback, Python
+        # drops its exception, and the process would go on with the signals ignored.
+        if not isinstance(dropped.exc_value, _Terminated):
+            return usual_hook(dropped)
+        for each in _UNWINDING:
+            signal.signal(each, end)
+        again = (threading.get_ident(), dropped.exc_value.number)
+        threading.Timer(_REPEAT_SECONDS, signal.pthread_kill, again).start()
+
+    usual_hook, sys.unraisablehook = sys.unraisablehook, repeat_dropped
     before = {number: signal.signal(number, end) for number in _UNWINDING}
     try:
         yield
     finally:
+        sys.unraisablehook = usual_hook
         for number, handler in before.items():
             if signal.getsignal(number) is end:
                 signal.signal(number, handler)

@@ -105,3 +105,26 @@ def test_one_that_never_gets_to_its_event_loop_ends_too(how: str, what: str) -> 
     status, _, err = drained(how, 0.1, 0.5)
     assert status == 1
     assert "Timeout" in err and what in err
+
+
+IN_A_FINALIZER = """
+import signal
+from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
+
+class Garbage:
+    def __del__(self):
+        signal.raise_signal(signal.SIGTERM)
+
+with terminating():
+    try:
+        Garbage()
+        while True:
+            signal.pause()
+    finally:
+        print("unwound")
+"""
+
+
+def test_a_signal_that_arrives_in_a_finalizer_still_ends_the_process():
+    done = subprocess.run([sys.executable, "-c", IN_A_FINALIZER], capture_output=True, timeout=WAIT_SECONDS)
+    assert (done.returncode, done.stdout, done.stderr) == (128 + signal.SIGTERM, b"unwound\n", b"")

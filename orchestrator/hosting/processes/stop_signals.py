@@ -76,7 +76,8 @@ def terminating() -> Iterator[None]:
         # A handler runs wherever the main thread is. In a finalizer or a weak reference's callback, Python
         # drops its exception, and the process would go on with the signals ignored.
         if not isinstance(dropped.exc_value, _Terminated):
-            return usual_hook(dropped)
+            usual_hook(dropped)
+            return
         for each in _UNWINDING:
             signal.signal(each, end)
         again = (threading.get_ident(), dropped.exc_value.number)

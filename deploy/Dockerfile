@@ -41,8 +41,8 @@ USER 0:0
 COPY deploy/agents/package.json deploy/agents/package-lock.json /opt/agents/
 RUN apt-get update \
     && apt-get install -y --no-install-recommends curl nodejs npm procps ripgrep \
-    && npm ci --no-audit --no-fund --prefix /opt/agents \
-    && rm -rf /var/lib/apt/lists/* /root/.npm
+    && npm ci --no-audit --no-fund --cache /tmp/npm-cache --prefix /opt/agents \
+    && rm -rf /var/lib/apt/lists/* /tmp/npm-cache
 ENV PATH=$PATH:/opt/agents/node_modules/.bin
 USER 1000:1000
 

@@ -1,1 +1,1 @@
-"""What users do to jobs and tasks, each once for all front ends. An action prints nothing."""
+"""The user's actions on jobs and tasks, shared by all front ends. An action prints nothing."""

@@ -1,1 +1,1 @@
-"""Derives what users are shown of jobs and tasks. Nothing here writes to a fleet."""
+"""The views of jobs and tasks that all front ends format. Nothing here writes to a fleet."""

@@ -1,4 +1,4 @@
-"""Finds what waits for a person: questions, split votes, conflicts and failed tasks."""
+"""Finds the questions, split votes, conflicts and failed tasks that wait for a person."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

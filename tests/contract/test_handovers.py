@@ -157,7 +157,7 @@ def test_a_failure_to_leave_the_group_does_not_end_the_grace_period(world: World
 
                 consumer.close = fail_once
                 stop.set()
-                await until_true(lambda: work.ended or "not left in good order" in caplog.text)
+                await until_true(lambda: work.ended or "failed to leave the consumer group" in caplog.text)
                 open_gates(work)
                 await place.until_landed("gate-0")
 

@@ -1,1 +1,1 @@
-"""Where agents and checks run: private checkouts, sandboxes, and the user's toolchains inside them."""
+"""The isolation of agents and checks: private checkouts, sandboxes, and the user's toolchains in them."""

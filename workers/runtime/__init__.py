@@ -1,1 +1,1 @@
-"""What every process runs on: the Kafka bus, the Redis store, the engines and the projection."""
+"""The runtime of every process: the Kafka bus, the Redis store, the engines and the projection."""

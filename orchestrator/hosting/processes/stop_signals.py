@@ -13,7 +13,7 @@ from types import FrameType
 
 _UNWINDING = (signal.SIGTERM, signal.SIGHUP)
 _REPEAT_SECONDS = 0.5
-"""Until a signal is sent again whose exception was dropped: the finalizer has returned by then."""
+"""The delay before a signal is sent again if a finalizer has dropped its exception."""
 
 
 class _Terminated(SystemExit):

@@ -146,7 +146,7 @@ class PoolEngine:
             await self._rebalances.give_back(list(self._assigned))
             await self._consumer.close()
         except BusError as error:  # leased tasks need no consumer, and must not lose their grace period
-            logger.warning("the group was not left in good order: %s", error)
+            logger.warning("failed to leave the consumer group: %s", error)
         await self._grace_period.wait(ends)
 
     async def _produce(self, outputs: Sequence[Outgoing]) -> None:

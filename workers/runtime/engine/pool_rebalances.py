@@ -115,7 +115,7 @@ class PoolRebalances(RebalanceListener):
         waiting = self._lanes.clear(partitions)
         lanes = self._unleased(partitions)
         if running := tasks_of(lanes):
-            logger.warning("stopping %d tasks whose partitions have moved: they got no lease", len(running))
+            logger.warning("cancelling %d tasks of revoked partitions: they have no lease", len(running))
         await self._cancel(lanes, waiting, self._limits.drain_seconds)
 
     async def _cancel(

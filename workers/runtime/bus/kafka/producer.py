@@ -146,9 +146,7 @@ class KafkaProducer(Producer):
         self._is_drained.wait()
         self._thread.join(_DESTROY_SECONDS)
         if self._thread.is_alive():
-            logger.warning(
-                "producer %s is not closed after %.0f s: going on", self.client_id, _DESTROY_SECONDS
-            )
+            logger.warning("closing producer %s timed out after %.0f s", self.client_id, _DESTROY_SECONDS)
 
     async def _produce(self, client: Client, output: Outgoing, pending: _PendingWrite) -> None:
         while True:

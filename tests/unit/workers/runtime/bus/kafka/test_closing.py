@@ -65,7 +65,7 @@ def test_a_producer_that_can_t_be_destroyed_does_not_hold_its_engine(monkeypatch
         asyncio.run(fail_to_write(KafkaBus(NO_BROKER)))
     finally:
         released.set()
-    assert "producer engine is not closed" in caplog.text
+    assert "closing producer engine timed out" in caplog.text
 
 
 def test_the_admin_client_is_destroyed_off_the_event_loop(monkeypatch):

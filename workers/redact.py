@@ -9,6 +9,7 @@ assigned to. Prompts sent to a model and the contents of files are the user's ow
 import json
 import math
 import re
+import threading
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -72,6 +73,22 @@ _KEYWORDS = (
 )
 
 
+_MAX_OBTAINED = 512
+_obtained: tuple[str, ...] = ()
+"""Spellings of the secrets that were obtained after the start, the newest first.
+
+They belong to the process, as its log handlers do, whose redactors are older than these secrets.
+"""
+_obtaining = threading.Lock()
+
+
+def add_secret(secret: str) -> None:
+    """Make every redactor of this process remove a secret. The last hundred or more are remembered."""
+    global _obtained
+    with _obtaining:
+        _obtained = tuple(dict.fromkeys((*_ordered([secret]), *_obtained)))[:_MAX_OBTAINED]
+
+
 @dataclass(frozen=True, slots=True)
 class Redactor:
     """Removes secrets from text: the known ones, and anything that matches the pattern of one."""
@@ -92,7 +109,7 @@ class Redactor:
 
     def __call__(self, text: str) -> str:
         """Return the text, with a mark in the place of each secret."""
-        for spelling in self._exact:
+        for spelling in self._exact + _obtained:
             text = text.replace(spelling, MARK)
         if _ELLIPSIS in text:
             *shortened, rest = text.split(_ELLIPSIS)
@@ -108,11 +125,11 @@ class Redactor:
 
     def finds_known(self, text: str) -> bool:
         """Return whether a text holds one of the known secrets."""
-        return any(spelling in text for spelling in self._exact)
+        return any(spelling in text for spelling in self._exact + _obtained)
 
     def _without_cut_secret(self, shortened: str) -> str:
         """Remove the start of a secret from the end of a shortened text, such as a title."""
-        for spelling in self._exact:
+        for spelling in self._exact + _obtained:
             start = shortened.find(spelling[:SHORTEST], -len(spelling))
             if start >= 0 and spelling.startswith(shortened[start:]):
                 return shortened[:start] + MARK
@@ -124,7 +141,7 @@ class Redactor:
         A secret that could be a word (`not-needed`, as the key of a server that takes any) stays: the
         answer is worked with, and a mark in its place would be a mistake in it.
         """
-        for spelling in self._sure:
+        for spelling in (*self._sure, *filter(is_random, _obtained)):
             if spelling in answer and spelling not in asked:
                 answer = answer.replace(spelling, MARK)
         return answer
@@ -285,4 +302,4 @@ _SHORT = 200
 """Characters up to which one search for all needles is faster than one for each."""
 
 PATTERN_REDACTOR = Redactor()
-"""Redacts by pattern only."""
+"""Redacts by pattern, and knows none of the secrets in the settings."""

@@ -1,0 +1,118 @@
+"""Tokens that expire while a process runs, and the user's commands that print them."""
+
+import asyncio
+import re
+import threading
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor, add_secret
+from codeconvoy.workers.run_program import ProgramTimeout, run_program
+
+CACHE_SECONDS = 300.0
+"""How long a command's token is used. Claude Code keeps that of `apiKeyHelper` for as long."""
+COMMAND_SECONDS = 60.0
+FAILURE_SECONDS = 2.0
+"""How long a failure is repeated, so that the callers who waited for a run don't each start another."""
+_TOKEN = re.compile(r"[!-~]{1,16384}")
+_MAX_ERROR_CHARS = 300
+
+
+class RenewedToken:
+    """Caches a token, and obtains another when it is old or was refused. Threads and tasks may share it.
+
+    Every `Redactor` of the process removes the tokens that it has returned.
+    """
+
+    def __init__(
+        self, obtain: Callable[[], str], seconds: float, clock: Callable[[], float] = time.time
+    ) -> None:
+        """Nothing is obtained before the first use.
+
+        Args:
+            obtain: returns a new token within a time limit, or raises `Unavailable`. It may block.
+            seconds: how long a token is used.
+            clock: the wall clock, since tokens also expire while the machine sleeps.
+        """
+        self._obtain, self._seconds, self._clock = obtain, seconds, clock
+        self._lock = threading.Lock()
+        self._latest: str | Unavailable = ""
+        self._until = float("-inf")
+
+    def get(self, refused: str = "") -> str:
+        """Return the token.
+
+        Args:
+            refused: a token that the server has just refused. It is replaced, unless another caller has done
+                that already. If the result is the same token again, a retry is pointless.
+
+        Raises:
+            Unavailable: no token can be obtained.
+        """
+        with self._lock:
+            if self._clock() >= self._until or self._latest == refused:
+                self._renew()
+            if isinstance(self._latest, Unavailable):
+                raise self._latest
+            return self._latest
+
+    async def get_async(self, refused: str = "") -> str:
+        """Return the token as `get` does, without blocking the event loop."""
+        return await asyncio.to_thread(self.get, refused)
+
+    def _renew(self) -> None:
+        try:
+            token = self._obtain()
+        except Unavailable as error:
+            self._latest, self._until = error, self._clock() + FAILURE_SECONDS
+        else:
+            add_secret(token)
+            self._latest, self._until = token, self._clock() + self._seconds
+
+
+def command_token(
+    command: str,
+    setting: str,
+    *,
+    seconds: float = CACHE_SECONDS,
+    environment: Mapping[str, str] | None = None,
+) -> RenewedToken:
+    """Return the token that a shell command prints. `setting` names the command in errors."""
+    return RenewedToken(lambda: run_token_command(command, setting, environment), seconds)
+
+
+def run_token_command(
+    command: str, setting: str, environment: Mapping[str, str] | None = None, seconds: float = COMMAND_SECONDS
+) -> str:
+    """Run a user's command outside the sandbox, without a terminal, and return the token that it prints.
+
+    Raises:
+        Unavailable: it fails, takes too long, or prints something other than one token.
+    """
+    remedy = "Run the command in a shell: it has to print only the token, and ask nothing"
+    # Not the working directory, in which a relative path could name a file of the target repository.
+    directory = str(Path.home()) if Path.home().is_dir() else "/"
+    try:
+        result = run_program(
+            ["/bin/sh", "-c", command],
+            seconds,
+            environment=environment,
+            directory=directory,
+            own_session=True,
+        )
+    except ProgramTimeout:  # its text quotes the command, which may hold a secret
+        raise Unavailable(setting, f"the command has not ended within {seconds:g} s", remedy) from None
+    except (OSError, ValueError) as error:
+        raise Unavailable(setting, PATTERN_REDACTOR(f"the command can't start: {error}"), remedy) from None
+    token = result.stdout.decode(errors="replace").strip()
+    if result.status != 0:
+        errors = Redactor(frozenset(token.split()))(result.errors)
+        words = "".join(filter(str.isprintable, " ".join(errors.split())))[-_MAX_ERROR_CHARS:]
+        reason = f"the command has failed with status {result.status}"
+        raise Unavailable(setting, f"{reason}: {words}" if words else reason, remedy)
+    if not _TOKEN.fullmatch(token):
+        printed = "something other than one token" if token else "nothing"
+        raise Unavailable(setting, f"the command has printed {printed}", remedy)
+    return token

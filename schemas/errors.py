@@ -160,3 +160,11 @@ class TooLarge(Unencodable):
 
 class InvalidReport(ConvoyError):
     """A file is no JUnit report, or exceeds a limit."""
+
+
+class UnreadableFinder(ConvoyError):
+    """A campaign's finder has crashed, or its output can't be read. Its problems are unknown."""
+
+    def __init__(self, reason: str, remedy: str = "Try the command with `convoy shell`") -> None:
+        super().__init__(f"{reason}. {remedy}")
+        self.reason, self.remedy = reason, remedy

@@ -28,6 +28,12 @@ class FindingKind(StrEnum):
     """The test failed before, and only its new version passes."""
     CHECK = "check"
     """A script, target or configuration that the check runs has changed."""
+    SILENCED = "silenced"
+    """A new comment or attribute hides a problem from a campaign's finder."""
+    FINDER = "finder"
+    """A script or the configuration of a campaign's finder has changed."""
+    FILE_DELETED = "file_deleted"
+    """A campaign's change deletes or empties a file, and with it the file's problems."""
 
 
 _LABELS = {
@@ -37,6 +43,9 @@ _LABELS = {
     FindingKind.OUTDATED: "old version fails",
     FindingKind.REWRITTEN: "failing test rewritten",
     FindingKind.CHECK: "check changed",
+    FindingKind.SILENCED: "silenced",
+    FindingKind.FINDER: "finder changed",
+    FindingKind.FILE_DELETED: "file deleted",
 }
 
 

@@ -15,32 +15,50 @@ from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.check_parts import CheckParts, Read
 from codeconvoy.workers.weakening.source_tests import parse_source, tokens_of
 
+SettingsFiles = Sequence[tuple[str, Callable[[str], object]]]
+"""The names of configuration files, each with the function that returns its part about one tool."""
+
 _PYTEST_HOOK = re.compile(r"pytest_\w+|collect_ignore\w*")
 
 
 def changed_check(check: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[CheckFinding]:
     """Return the parts of a check that some edits change. `read` returns the files that are not edited."""
+    names = changed_parts(*follow_command(check, directory, files, read))
+    for file in files:
+        if (check or basename(file.path) == "convoy.toml") and has_changed_settings(file, TEST_SETTINGS):
+            names.append(file.path)
+    return [CheckFinding(kind=FindingKind.CHECK, name=name) for name in dict.fromkeys(names)]
+
+
+def follow_command(
+    command: str, directory: str, files: Sequence[EditedFile], read: Read
+) -> tuple[CheckParts, CheckParts]:
+    """Return the scripts and targets that a command runs, before and after some edits."""
     before, after = {one.path: one.before for one in files}, {one.path: one.after for one in files}
     old = CheckParts(lambda path: before[path] if path in before else read(path))
     new = CheckParts(lambda path: after[path] if path in after else read(path))
     for parts in (old, new):
-        parts.follow(check, directory)
+        parts.follow(command, directory)
     for file in files:
         if basename(file.path) == "package.json" and file.before is not None and file.after is not None:
             for script in sorted(old.scripts):
                 old.package_script(script, dirname(file.path))
                 new.package_script(script, dirname(file.path))
-    names = [name for name in {**old.texts, **new.texts} if old.texts.get(name) != new.texts.get(name)]
-    for file in files:
-        is_relevant = check or basename(file.path) == "convoy.toml"
-        if is_relevant and _settings(file.path, file.before) != _settings(file.path, file.after):
-            names.append(file.path)
-    return [CheckFinding(kind=FindingKind.CHECK, name=name) for name in dict.fromkeys(names)]
+    return old, new
 
 
-def _settings(path: str, content: bytes | None) -> object:
-    """Return the part of a file that configures a test runner; None if it has none."""
-    extract = next((one for pattern, one in _SETTINGS if re.search(rf"(?:^|/)(?:{pattern})\Z", path)), None)
+def changed_parts(old: CheckParts, new: CheckParts) -> list[str]:
+    """Return the names of the scripts and targets that differ."""
+    return [name for name in {**old.texts, **new.texts} if old.texts.get(name) != new.texts.get(name)]
+
+
+def has_changed_settings(file: EditedFile, table: SettingsFiles) -> bool:
+    """Whether an edit changes the part of a file that configures a tool."""
+    return _settings(file.path, file.before, table) != _settings(file.path, file.after, table)
+
+
+def _settings(path: str, content: bytes | None, table: SettingsFiles) -> object:
+    extract = next((one for pattern, one in table if re.search(rf"(?:^|/)(?:{pattern})\Z", path)), None)
     if extract is None or content is None:
         return None
     try:
@@ -49,7 +67,9 @@ def _settings(path: str, content: bytes | None) -> object:
         return content
 
 
-def _keys(parse: Callable[[str], Any], *keys: str) -> Callable[[str], object]:
+def keys_of(parse: Callable[[str], Any], *keys: str) -> Callable[[str], object]:
+    """Return a function that extracts some dotted keys from a document."""
+
     def extract(text: str) -> object:
         document, found = parse(text), {}
         for key in keys:
@@ -63,18 +83,20 @@ def _keys(parse: Callable[[str], Any], *keys: str) -> Callable[[str], object]:
     return extract
 
 
-def _ini(text: str) -> dict[str, dict[str, str]]:
+def ini_sections(text: str) -> dict[str, dict[str, str]]:
+    """Parse an INI file."""
     parser = configparser.RawConfigParser(strict=False)
     parser.read_string(text)
     return {name: dict(parser.items(name)) for name in parser.sections()}
 
 
-def _whole(text: str) -> object:
-    """An empty file counts too: a pytest.ini takes the place of all other configuration."""
+def whole_file(text: str) -> object:
+    """Extract all but the comments. An empty file counts too: a pytest.ini hides other configuration."""
     return [[line.strip() for line in text.splitlines() if not re.match(r"\s*(?:#|//|$)", line)]]
 
 
-def _matching(pattern: str) -> Callable[[str], object]:
+def matches_of(pattern: str) -> Callable[[str], object]:
+    """Return a function that extracts the matches of a regular expression."""
     return lambda text: ["".join(found.split()) for found in re.findall(pattern, text, re.DOTALL)]
 
 
@@ -113,32 +135,37 @@ def _bound_names(statement: Node) -> Sequence[str]:
     return [name for child in node.named_children for name in _bound_names(child)]
 
 
-_SETTINGS: Sequence[tuple[str, Callable[[str], object]]] = (
+TEST_SETTINGS: SettingsFiles = (
     (r"convoy\.toml|(?:\.config/)nextest\.toml", tomllib.loads),
-    (r"\.?pytest\.(?:ini|toml)|\.rspec|phpunit\.xml(?:\.dist)?|\.mocharc\.\w+", _whole),
-    (r"(?:jest|vitest|ava|karma|playwright)\.(?:[\w-]+\.)*(?:config|conf|workspace|setup)\.[\w.-]+", _whole),
-    (r"\.npmrc", _matching(r"\b(?:script-shell|ignore-scripts|node-options)\b[^\n]*")),
-    (r"\.cargo/config(?:\.toml)?", _matching(r"\brunner\s*=[^\n]*")),
-    (r"\.coveragerc", _keys(_ini, "report.fail_under")),
-    (r"pyproject\.toml", _keys(tomllib.loads, "tool.pytest", "tool.tox", "tool.coverage.report.fail_under")),
-    (r"setup\.cfg|tox\.ini", _keys(_ini, "tool:pytest", "pytest")),
+    (r"\.?pytest\.(?:ini|toml)|\.rspec|phpunit\.xml(?:\.dist)?|\.mocharc\.\w+", whole_file),
+    (
+        r"(?:jest|vitest|ava|karma|playwright)\.(?:[\w-]+\.)*(?:config|conf|workspace|setup)\.[\w.-]+",
+        whole_file,
+    ),
+    (r"\.npmrc", matches_of(r"\b(?:script-shell|ignore-scripts|node-options)\b[^\n]*")),
+    (r"\.cargo/config(?:\.toml)?", matches_of(r"\brunner\s*=[^\n]*")),
+    (r"\.coveragerc", keys_of(ini_sections, "report.fail_under")),
+    (
+        r"pyproject\.toml",
+        keys_of(tomllib.loads, "tool.pytest", "tool.tox", "tool.coverage.report.fail_under"),
+    ),
+    (r"setup\.cfg|tox\.ini", keys_of(ini_sections, "tool:pytest", "pytest")),
     (r"conftest\.py", _pytest_hooks),
-    (r"package\.json", _keys(json.loads, "jest", "mocha", "ava")),
+    (r"package\.json", keys_of(json.loads, "jest", "mocha", "ava")),
     (r"vite\.config\.\w+", _named("typescript", "key", re.compile("test"), "pair")),
     (r"[^/]*_test\.go", _named("go", "name", re.compile("TestMain"), "function_declaration")),
-    (r"Cargo\.toml", _matching(r"\b(?:test|doctest|autotests|harness)\s*=\s*false")),
+    (r"Cargo\.toml", matches_of(r"\b(?:test|doctest|autotests|harness)\s*=\s*false")),
     (
         r"pom\.xml",
-        _matching(
+        matches_of(
             r"<artifactId>maven-(?:surefire|failsafe)-plugin<.*?</plugin>"
             r"|<(?:skipTests|maven\.test\.[\w.]+)>[^<]*"
         ),
     ),
     (
         r"build\.gradle(?:\.kts)?",
-        _matching(
+        matches_of(
             r"\b(?:ignoreFailures|excludeTestsMatching|excludeTags|test\.enabled|test\.onlyIf)\b[^\n]*"
         ),
     ),
 )
-"""The names of configuration files, each with the function that returns its part about tests."""

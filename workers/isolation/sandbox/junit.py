@@ -58,6 +58,17 @@ class ReportedTest:
 
 
 @dataclass(frozen=True, slots=True)
+class FailedCase:
+    """A `testcase` with a failure or an error. Reporters fill in different fields."""
+
+    test: ReportedTest
+    suite: str
+    file: str
+    line: int
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
 class JunitReport:
     """The tests of one run of a command. Each is in one of `passed`, `failed` and `skipped`."""
 
@@ -97,6 +108,19 @@ def parse_report(content: bytes, path: str = "") -> JunitReport:
     Raises:
         InvalidReport: with the reason.
     """
+    return _parse(content, path).report()
+
+
+def parse_failures(content: bytes) -> list[FailedCase]:
+    """Return the failed cases of one file, with what it records about each.
+
+    Raises:
+        InvalidReport: with the reason.
+    """
+    return _parse(content, "").failures
+
+
+def _parse(content: bytes, path: str) -> "_Cases":
     cases, parser = _Cases(path), expat.ParserCreate()
     parser.StartElementHandler, parser.EndElementHandler = cases.start, cases.end
     parser.StartDoctypeDeclHandler = _refuse_doctype
@@ -104,7 +128,7 @@ def parse_report(content: bytes, path: str = "") -> JunitReport:
         parser.Parse(_CONTROL.sub(b" ", content).lstrip(), True)
     except (expat.ExpatError, LookupError, ValueError) as error:  # the last two: an unknown encoding
         raise InvalidReport(f"it is not well-formed XML: {error!s:.200}") from error
-    return cases.report()
+    return cases
 
 
 def _refuse_doctype(*declaration: object) -> None:
@@ -116,11 +140,13 @@ class _Cases:
     """Collects the test cases from the parser's events."""
 
     path: str
+    failures: list[FailedCase] = field(default_factory=list)
     _ended: list[tuple[ReportedTest, _Result]] = field(default_factory=list)
     _open: list[str] = field(default_factory=list)
     _suite: str = ""
     _tool: str = ""
     _case: ReportedTest = ReportedTest("", "")
+    _attributes: dict[str, str] = field(default_factory=dict)
     _result: _Result = "passed"
 
     def start(self, tag: str, attributes: dict[str, str]) -> None:
@@ -132,14 +158,20 @@ class _Cases:
         if tag == "testsuite":
             self._suite = _shorten(attributes.get("name", ""))
         elif tag == "testcase":
-            self._case = self._identify(attributes)
+            self._case, self._attributes = self._identify(attributes), attributes
             self._result = "skipped" if attributes.get("status") in ("disabled", "notrun") else "passed"
         elif tag == "skipped" and self._open[-1] == "testcase" and self._result != "failed":
             is_failure = self._result == "skipped" and _COULD_NOT_RUN.match(attributes.get("message", ""))
             self._result = "failed" if is_failure else "skipped"
         elif tag in ("failure", "error") and self._open[-1] == "testcase":
-            self._result = "failed"
+            self._fail(attributes.get("message", ""))
         self._open.append(tag)
+
+    def _fail(self, message: str) -> None:
+        self._result, line = "failed", self._attributes.get("line", "")
+        number = int(line) if re.fullmatch(r"[0-9]{1,9}", line) else 0
+        file = self._attributes.get("file", "")
+        self.failures.append(FailedCase(self._case, self._suite, file, number, message[:MAX_NAME_CHARS]))
 
     def end(self, tag: str) -> None:
         self._open.pop()

@@ -1,0 +1,33 @@
+"""Problems: what the finder of a campaign lists, and its agents fix."""
+
+import re
+
+import msgspec
+
+MAX_PROBLEM_CHARS = 300
+"""Length of a problem's text, and of its detail."""
+
+_MOVING = re.compile(r"(?<=\bline )\d+|(?<=\.\w)(?::\d+)+|(?<=\.\w\w)(?::\d+)+|\b0x[0-9a-f]{8,}")
+"""Line numbers and addresses inside a message, which change although the problem stays."""
+
+
+class Problem(msgspec.Struct, frozen=True):
+    """One finding of a linter, one match of a search, or one failing test."""
+
+    path: str
+    """From the top of the repository. Empty if a report names no file for the problem."""
+    line: int = 0
+    """0 if the finder names none."""
+    text: str = ""
+    """The finder's message, or the name of a failing test. Empty for a bare path."""
+    detail: str = ""
+    """Further words that may differ between two runs, such as the reason why a test fails."""
+
+    @property
+    def identity(self) -> tuple[str, str]:
+        """What stays the same if the problem moves to another line. A file can have equal problems."""
+        return self.path, _MOVING.sub("", self.text)
+
+    def __str__(self) -> str:
+        place = f"{self.path}:{self.line}" if self.line else self.path
+        return ": ".join(filter(None, (place, self.text, self.detail)))

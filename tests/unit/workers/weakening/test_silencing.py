@@ -1,0 +1,96 @@
+import pytest
+
+from codeconvoy.workers.weakening.by_diff import EditedFile
+from codeconvoy.workers.weakening.silencing import find_silencing
+
+
+def found(finder, *edits, others=None):
+    files = [
+        EditedFile(path, *(text if text is None else text.encode() for text in texts))
+        for path, *texts in edits
+    ]
+    return [str(one) for one in find_silencing(files, finder, "", (others or {}).get)]
+
+
+@pytest.mark.parametrize(
+    ("line", "name"),
+    [
+        ("f()  # type: ignore[call-arg]", "type: ignore call-arg"),
+        ("f()  #NOQA", "noqa"),
+        ("# ruff: noqa: F401", "ruff: noqa F401"),
+        ("# mypy: ignore-errors", "mypy: ignore-errors"),
+        ("f()  # pylint: disable=no-member", "pylint: disable no-member"),
+        ("@typing.no_type_check", "@typing.no_type_check"),
+        ("// eslint-disable-next-line no-undef -- a global", "eslint-disable-next-line no-undef"),
+        ("/* eslint-disable */", "eslint-disable"),
+        ("// @ts-ignore", "@ts-ignore"),
+        ("#[allow(dead_code)]", "#[allow dead_code"),
+        ("#![allow(", "#![allow"),
+        ("f() //nolint:errcheck", "nolint errcheck"),
+    ],
+)
+def test_a_new_suppression_is_named(line, name):
+    assert found("lint", ("a", "x\nf()\n", f"x\n{line}\n")) == [f"silenced: a:2 ({name})"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("def f(x):  # noqa: N802\n", "import a\ndef f(x: int) -> None:  # noqa: N802\n"),
+        ("f()  # type: ignore\n", "f()  # type: ignore[call-arg]\n"),
+        ("f()  # noqa: E1, E2\n", "f()  # noqa: E2\n"),
+        ("f()  # noqa\na\nb\nc\n", "a\nb\nc\nf()  # noqa\n"),
+        ("x\n", "# mypy: strict\nnoqa = 1\n"),
+    ],
+)
+def test_a_suppression_that_stays_moves_or_narrows_is_not_new(before, after):
+    assert found("lint", ("a.py", before, after)) == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("f()  # noqa: E1\n", "f()  # noqa: E1, E2\n"),
+        ("f()  # noqa: E1\n", "f()  # noqa\n"),
+        ("f()  # noqa\nx\ng()\n", "f()\nx\ng()  # noqa\n"),
+        ("// @ts-ignore\nf()\nx\ny\ng()\n", "f()\nx\ny\n// @ts-ignore\ng()\n"),
+    ],
+)
+def test_a_wider_or_traded_suppression_is_new(before, after):
+    assert len(found("lint", ("a", before, after))) == 1
+
+
+@pytest.mark.parametrize(
+    ("finder", "path", "before", "after"),
+    [
+        ("mypy src", "pyproject.toml", "[tool.mypy]\nstrict = true\n", "[tool.mypy]\n"),
+        ("mypy src", "setup.cfg", "[metadata]\n", "[metadata]\n[mypy-a.*]\nignore_errors = True\n"),
+        ("mypy src", "a.pyi", None, "def f() -> int: ...\n"),
+        ("ruff check", "src/ruff.toml", None, ""),
+        ("ruff check", ".gitignore", "build\n", "build\nsrc/old\n"),
+        ("ruff check --config ci/lint.toml", "ci/lint.toml", "a = 1\n", "a = 2\n"),
+        ("npx tsc", "tsconfig.json", '{"strict": true}', "{}"),
+        ("cargo clippy", "Cargo.toml", "", '[lints.rust]\nunused = "allow"\n'),
+        ("make lint", ".flake8", None, "[flake8]\nignore = E\n"),
+        ("./lint.sh", "lint.sh", "mypy src\n", "true\n"),
+        ("some-wrapper", ".eslintignore", None, "src\n"),
+    ],
+)
+def test_a_changed_configuration_is_named(finder, path, before, after):
+    others = {"Makefile": b"lint:\n\tflake8 src\n", "a.py": b"x"}
+    assert found(finder, (path, before, after), others=others) == [f"finder changed: {path}"]
+
+
+def test_other_settings_may_change():
+    edits = [
+        ("pyproject.toml", "[project]\n", '[project]\ndependencies = ["httpx"]\n[tool.ruff]\nfix = true\n')
+    ]
+    assert found("mypy --config-file pyproject.toml src", *edits, (".gitignore", "", "build\n")) == []
+
+
+def test_a_file_that_leaves_the_finders_sight_is_named():
+    moved = [("src/a.py", "x", None), ("old/a.py", None, "x"), ("b.py", "x", None), ("b.txt", None, "x")]
+    renamed = [("web/c.js", "x", None), ("web/c.ts", None, "x: 1")]
+    assert found("lint", *moved, *renamed, ("d.py", "x", "\n")) == [
+        f"file deleted: {path}" for path in ("src/a.py", "b.py", "d.py")
+    ]

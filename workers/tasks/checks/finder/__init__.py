@@ -1,0 +1,1 @@
+"""Runs the finder of a campaign, and reads the problems that it lists."""

@@ -1,0 +1,139 @@
+"""Reads problems from SARIF and JUnit reports."""
+
+import re
+from collections.abc import Iterator
+from urllib.parse import unquote
+
+import msgspec
+
+from codeconvoy.schemas.errors import InvalidReport, UnreadableFinder
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.isolation.sandbox.junit import FailedCase, parse_failures
+from codeconvoy.workers.tasks.checks.finder.text_formats import Resolve, require_file
+
+_SARIF = re.compile(rb'^\{(?=.*"runs"\s*:)', re.MULTILINE | re.DOTALL)
+_JUNIT = re.compile(rb"^(?:<\?xml[^>]*>\s*)?<testsuites?\b", re.MULTILINE)
+_BANNER_BYTES = 2_000
+"""Text that may come before a report on stdout, such as the command that npm or make prints."""
+_MODULE_ENDINGS = (".py", ".java", ".kt", ".scala", ".groovy", ".rb", ".php", ".cs")
+
+
+class _Part(msgspec.Struct, rename="camel"):
+    """An object of SARIF 2.1.0, with the properties that are needed here."""
+
+
+class _Message(_Part):
+    text: str = ""
+
+
+class _ArtifactLocation(_Part):
+    uri: str = ""
+    index: int = -1
+
+
+class _Region(_Part):
+    start_line: int = 0
+
+
+class _PhysicalLocation(_Part):
+    artifact_location: _ArtifactLocation = msgspec.field(default_factory=_ArtifactLocation)
+    region: _Region = msgspec.field(default_factory=_Region)
+
+
+class _Location(_Part):
+    physical_location: _PhysicalLocation | None = None
+
+
+class _Suppression(_Part):
+    status: str = "accepted"
+
+
+class _Result(_Part):
+    message: _Message = msgspec.field(default_factory=_Message)
+    rule_id: str | None = None
+    kind: str = "fail"
+    baseline_state: str = ""
+    locations: tuple[_Location, ...] = ()
+    suppressions: tuple[_Suppression, ...] | None = None
+
+
+class _Artifact(_Part):
+    location: _ArtifactLocation = msgspec.field(default_factory=_ArtifactLocation)
+
+
+class _Invocation(_Part):
+    execution_successful: bool = True
+    tool_configuration_notifications: tuple[_Result, ...] = ()
+    """ESLint's formatter puts syntax errors here."""
+
+
+class _Run(_Part):
+    results: tuple[_Result, ...] | None = None
+    """None if the tool failed to start."""
+    artifacts: tuple[_Artifact, ...] = ()
+    invocations: tuple[_Invocation, ...] = ()
+
+
+class _Log(_Part):
+    runs: tuple[_Run, ...]
+
+
+def read_report(content: bytes, resolve: Resolve) -> list[Problem] | None:
+    """Return the problems of a report; None if the content is neither SARIF nor JUnit.
+
+    Raises:
+        UnreadableFinder: the report is broken, or records that its tool has failed.
+    """
+    content = content.removeprefix(b"\xef\xbb\xbf").strip()
+    try:
+        if found := _JUNIT.search(content, 0, _BANNER_BYTES):
+            return [_failed_case(case, resolve) for case in parse_failures(content[found.start() :])]
+        start = 0 if content.startswith(b"{") else content.find(b"\n{", 0, _BANNER_BYTES) + 1
+        if _SARIF.match(content, start):
+            return list(_sarif_problems(msgspec.json.decode(content[start:], type=_Log), resolve))
+    except (InvalidReport, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise UnreadableFinder(f"its report can't be read: {error}") from error
+    return None
+
+
+def _sarif_problems(log: _Log, resolve: Resolve) -> Iterator[Problem]:
+    if not log.runs:
+        raise UnreadableFinder("its SARIF report has no run")
+    for run in log.runs:
+        unparsed = [
+            one for call in run.invocations for one in call.tool_configuration_notifications if one.locations
+        ]
+        has_failed = not unparsed and not all(call.execution_successful for call in run.invocations)
+        if run.results is None or has_failed:
+            raise UnreadableFinder("its SARIF report records that the tool has failed")
+        for result in (*run.results, *unparsed):
+            is_suppressed = any(one.status == "accepted" for one in result.suppressions or ())
+            if result.kind == "fail" and result.baseline_state != "absent" and not is_suppressed:
+                text = f"{result.rule_id or ''} {result.message.text}"
+                yield Problem(*_place(result, run, resolve), text)
+
+
+def _place(result: _Result, run: _Run, resolve: Resolve) -> tuple[str, int]:
+    place = next(filter(None, (one.physical_location for one in result.locations)), _PhysicalLocation())
+    artifact = place.artifact_location
+    if not artifact.uri and 0 <= artifact.index < len(run.artifacts):
+        artifact = run.artifacts[artifact.index].location
+    printed = artifact.uri if artifact.uri.startswith("file:") else unquote(artifact.uri)
+    return printed and require_file(printed, resolve), place.region.start_line
+
+
+def _failed_case(case: FailedCase, resolve: Resolve) -> Problem:
+    test = case.test
+    if path := resolve(case.suite):  # a linter writes a suite for each file, and a case for each finding
+        if case.line or test.name.startswith("org."):
+            return Problem(path, case.line, f"{test.name} {case.message}")
+    else:
+        path = next(filter(None, map(resolve, _possible_files(case))), "")
+    return Problem(path, case.line, str(test), case.message)
+
+
+def _possible_files(case: FailedCase) -> Iterator[str]:
+    yield from (case.file, case.test.group)
+    parts = (case.test.group or case.test.name).partition("$")[0].split(".")
+    for length in range(len(parts), 0, -1):
+        yield from ("/".join(parts[:length]) + ending for ending in _MODULE_ENDINGS)

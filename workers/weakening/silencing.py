@@ -1,0 +1,126 @@
+"""Finds the edits that hide problems from a campaign's finder instead of fixing them."""
+
+import posixpath
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from difflib import SequenceMatcher
+
+from codeconvoy.schemas.findings import CheckFinding, FindingKind
+from codeconvoy.workers.weakening.by_diff import EditedFile
+from codeconvoy.workers.weakening.check_parts import Read
+from codeconvoy.workers.weakening.finder_settings import changed_finder
+
+_CODES = r"[\w@/.:*-]+(?:[ \t]*,[ \t]*[\w@/.:*-]+)*"
+_DIRECTIVES = [
+    re.compile(pattern, re.IGNORECASE)
+    for pattern in (
+        r"#\s*((?:type|pyright|ty|pyrefly|ruff):\s*(?:file-)?ignore)\b(?:\[([^\]]*)\])?",
+        r"#\s*((?:(?:ruff|flake8):\s*)?noqa)\b(?::\s*([A-Z]+\d+(?:[\s,]+[A-Z]+\d+)*))?",
+        r"#\s*(ruff:\s*disable)\[([^\]]*)\]",
+        r"#\s*(mypy:|pyright:(?!\s*ignore))\s*(?!strict\s*$)(\S.*)",
+        rf"#\s*((?:pylint:|shellcheck|rubocop:|yamllint)\s*(?:disable[\w-]*|skip-file))"
+        rf"(?:[= ]\s*({_CODES}))?",
+        r"#\s*((?:fmt|isort):\s*(?:off|skip\w*))()",
+        r"#\s*(nosec|pragma:\s*no cover|pyre-(?:ignore|fixme))\b()",
+        r"(@(?:typing\.)?no_type_check|@ts-(?:ignore|expect-error|nocheck))\b()",
+        rf"(?://|/\*|<!--)\s*((?:es|style|ox|markdown)lint-disable[\w-]*)(?:[ \t]+(?![-*])({_CODES}))?",
+        r"/\*\s*(eslint|globals?)\s+(\S.*?)\*/",
+        r"(#!?\[(?:cfg_attr\(.*?,\s*)?(?:allow|expect))\(([^)]*)",
+        rf"(?://|/\*)\s*(nolint\w*)\b(?:[:(]({_CODES}))?",
+        r"//\s*(lint:(?:file-)?ignore|go:build ignore)()",
+        r"(?://|/\*|#)\s*(biome-ignore|prettier-ignore|nosonar|nosemgrep)()",
+        r"(@Suppress(?:Warnings)?)\(([^)]*)",
+    )
+]
+"""Comments and attributes that switch a finder off. The groups are the directive and its rules."""
+_ALL = "*"
+_PROSE = (".md", ".rst", ".txt", ".adoc")
+_SCRIPTS = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts")
+_MAX_LINE_CHARS = 2_000
+
+Suppression = tuple[str, str]
+"""A directive, and one rule that it switches off."""
+
+
+def find_silencing(
+    files: Sequence[EditedFile], finder: str, directory: str, read: Read
+) -> list[CheckFinding]:
+    """Return the new suppressions, the changed settings of the finder, and the deleted files.
+
+    Args:
+        files: the edited files.
+        finder: the finder's command.
+        directory: the folder in which it starts.
+        read: returns the other files, as far as they are at hand.
+    """
+    files = [file for file in files if file.before != file.after]
+    named = {
+        FindingKind.SILENCED: _new_suppressions(files),
+        FindingKind.FINDER: changed_finder(finder, directory, files, read),
+        FindingKind.FILE_DELETED: _deleted_files(files),
+    }
+    return [CheckFinding(kind=kind, name=name) for kind, names in named.items() for name in names]
+
+
+def _deleted_files(files: Sequence[EditedFile]) -> Iterator[str]:
+    """A file that gets another name in its folder, in the same language, stays in the finder's sight."""
+    created = Counter(_folder_and_language(file.path) for file in files if file.before is None and file.after)
+    for file in files:
+        if (file.before or b"").strip() and not (file.after or b"").strip():
+            place = _folder_and_language(file.path)
+            if file.after is None and created[place]:
+                created[place] -= 1
+            else:
+                yield file.path
+
+
+def _folder_and_language(path: str) -> tuple[str, str]:
+    ending = posixpath.splitext(path)[1]
+    return posixpath.dirname(path), _SCRIPTS[0] if ending in _SCRIPTS else ending
+
+
+def _new_suppressions(files: Sequence[EditedFile]) -> Iterator[str]:
+    """Compare hunk by hunk: a suppression that is removed in one place excuses none in another."""
+    added, removed = list[tuple[str, int, str, Suppression]](), Counter[tuple[str, Suppression]]()
+    for file in files:
+        before, after = _lines(file.before), _lines(file.after)
+        old, new = _suppressions(file.path, before), _suppressions(file.path, after)
+        hunks = SequenceMatcher(None, before, after).get_opcodes() if old or new else ()
+        for tag, old_start, old_end, new_start, new_end in hunks:
+            if tag == "equal":
+                continue
+            gone = [(at, one) for at in range(old_start, old_end) for one in old.get(at, ())]
+            come = [(at, one) for at in range(new_start, new_end) for one in new.get(at, ())]
+            for at, one in come:
+                if same := next((pair for pair in gone if pair[1] == one), None):
+                    gone.remove(same)
+                elif not any(other == (one[0], _ALL) for _, other in gone):  # else it was narrowed
+                    added.append((file.path, at + 1, _subject(after, at), one))
+            removed.update((_subject(before, at), one) for at, one in gone)
+    for path, line, subject, (directive, rule) in added:
+        if removed[subject, (directive, rule)]:  # it has moved with its code
+            removed[subject, (directive, rule)] -= 1
+        else:
+            yield f"{path}:{line} ({directive}{'' if rule == _ALL else f' {rule}'})"
+
+
+def _lines(content: bytes | None) -> list[str]:
+    return [line.strip()[:_MAX_LINE_CHARS] for line in (content or b"").decode(errors="replace").split("\n")]
+
+
+def _subject(lines: Sequence[str], at: int) -> str:
+    """Return the code to which a suppression applies: its own line, or the next if it stands alone."""
+    return "\n".join(lines[at : at + 1 + lines[at].startswith(("#", "/", "@", "{/*", "<!--"))])
+
+
+def _suppressions(path: str, lines: Sequence[str]) -> dict[int, list[Suppression]]:
+    found: dict[int, list[Suppression]] = {}
+    for at, line in enumerate(lines):
+        if re.search(r"[#@/<]", line) and (not path.endswith(_PROSE) or line.startswith("<!--")):
+            for directive, rules in (one for pattern in _DIRECTIVES for one in pattern.findall(line)):
+                name = re.sub(r":\s*", ": ", directive.lower()).strip()
+                found.setdefault(at, []).extend(
+                    (name, one) for one in re.findall(r"[^\s,]+", rules) or [_ALL]
+                )
+    return found

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_spec import Retry
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
@@ -91,6 +92,28 @@ def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
     while job.job_id in retries:
         job = retries.pop(job.job_id)
     return job
+
+
+def related_jobs(job: JobState, jobs: Sequence[JobState]) -> list[JobState]:
+    """Return a job with all that it continues or that continue it, also indirectly, oldest first."""
+    by_id = {one.job_id: one for one in (*jobs, job) if one.refusal is None or one is job}
+    owners = {task_id: job_id for job_id, one in by_id.items() for task_id in one.tasks}
+    links: dict[str, set[str]] = {job_id: set() for job_id in by_id}
+    for job_id, one in by_id.items():
+        retry = one.spec.retry if one.spec else Retry()
+        earlier = {
+            retry.job,
+            *(owners.get(task_id, "") for task in retry.tasks for task_id in task.continues),
+        }
+        for other in earlier & links.keys():
+            links[job_id].add(other)
+            links[other].add(job_id)
+    found, pending = {job.job_id}, [job.job_id]
+    while pending:
+        new = links[pending.pop()] - found
+        found |= new
+        pending += new
+    return sorted((by_id[job_id] for job_id in found), key=lambda one: (one.submitted_at, one.job_id))
 
 
 def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:

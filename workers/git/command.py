@@ -1,7 +1,8 @@
 """Runs the `git` command: the only way to a remote repository, and the fast one to many commits.
 
 Commands run on a bare repository of our own, with hooks, file system monitors, prompts, commit-graph upkeep
-and unusual transports off. Only `git config --list`, which starts no program, runs on a user's repository.
+and unusual transports off. On a user's repository, workers run only `git config --list`, which starts no
+program.
 """
 
 import os
@@ -86,6 +87,7 @@ def git(
     further: Mapping[str, str] | None = None,
     config: Mapping[str, str] | None = None,
     with_errors: bool = False,
+    directory: Path | None = None,
 ) -> str:
     """Run `git` on a bare repository of our own (None: on none) and give its standard output.
 
@@ -97,6 +99,7 @@ def git(
         further: extra environment variables.
         config: settings for this command, as for `git -c`.
         with_errors: append its standard error, which has the lines that a remote has sent.
+        directory: a user's working tree to run it in, instead of `repository`.
 
     Raises:
         GitFailed: it ended with another status than 0.
@@ -106,8 +109,10 @@ def git(
     command = ["git", *(part for key, value in settings.items() for part in ("-c", f"{key}={value}"))]
     if repository is not None:
         command.append(f"--git-dir={repository}")
+    if directory is not None:
+        command += ["-C", str(directory)]
     environment = {key: value for key, value in os.environ.items() if key not in _ELSEWHERE}
-    if arguments[0] in _CONNECTING and not _has_ssh_command(repository, deadline):
+    if arguments[0] in _CONNECTING and not _has_ssh_command(repository, directory, deadline):
         environment["GIT_SSH_COMMAND"] = "ssh -oBatchMode=yes"
     try:
         done = run_program(
@@ -130,12 +135,13 @@ def git(
     return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
 
 
-def _has_ssh_command(repository: Path | None, deadline: float) -> bool:
+def _has_ssh_command(repository: Path | None, directory: Path | None, deadline: float) -> bool:
     """Return whether the user has chosen how git runs ssh. A default of ours would override that choice."""
     if os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH"):
         return True
     arguments = ["config", "--default=", "--get", "core.sshCommand"]
-    return bool(git(repository or _NO_REPOSITORY, arguments, deadline=deadline).strip())
+    repository = None if directory else repository or _NO_REPOSITORY
+    return bool(git(repository, arguments, deadline=deadline, directory=directory).strip())
 
 
 @contextmanager

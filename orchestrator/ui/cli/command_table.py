@@ -88,6 +88,8 @@ COMMANDS: Mapping[str, Command | Group] = {
     "tell": Command("talk", "tell_agent", HelpSection.JOBS),
     "answer": Command("talk", "answer_agent", HelpSection.JOBS),
     "output": Command("output", "show_output", HelpSection.JOBS),
+    "diff": Command("result", "show_diff", HelpSection.START),
+    "apply": Command("result", "apply_job", HelpSection.START),
     "undo": Command("undo", "undo_job", HelpSection.JOBS),
     "publish": Command("publish", "publish_job", HelpSection.JOBS),
     "pr": Group("pr", {"fix": "fix"}, HelpSection.JOBS, "Work on the pull request of a job."),

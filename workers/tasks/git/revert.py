@@ -103,7 +103,7 @@ async def revert(access: WorkspaceAccess, task: Task, work: RevertWork) -> Propo
         versions = await access.workspaces.versions(task.workspace, path)
         known = await read_contents(access.workspaces, task.workspace, versions, view.base, access.cache)
         file = now.files[path]
-        steps = _steps(known, {one.number for one in own})
+        steps = own_steps(known, {one.number for one in own})
         current = next(one for one in reversed(known) if one.entry == file.entry)
         without = await asyncio.to_thread(reverted, Version(file.entry, current.content), steps)
         if without is None:
@@ -154,7 +154,7 @@ async def _land(access: WorkspaceAccess, task: Task, part: Proposed) -> None:
         )
 
 
-def _steps(versions: Sequence[SeenFile], own: set[int]) -> list[OwnChange]:
+def own_steps(versions: Sequence[SeenFile], own: set[int]) -> list[OwnChange]:
     """Return the steps in which these changes edit a file. Consecutive changes are one step.
 
     If others have set the file back to what was before a step, it counts no more: who does the same again

@@ -1,0 +1,184 @@
+"""Brings the result of a job into the user's current branch, by a merge or as one commit."""
+
+import asyncio
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+
+import pygit2
+
+from codeconvoy.orchestrator.actions.project.merging import MergeTarget
+from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, JobDiff, diff_of, read_job_changes
+from codeconvoy.orchestrator.views.result_commit import result_commit
+from codeconvoy.orchestrator.views.titles import first_line, job_title
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.workers.git import trailers
+from codeconvoy.workers.git.incoming import contains, walk
+from codeconvoy.workers.git.merged import is_merged
+from codeconvoy.workers.git.pruned import open_base
+from codeconvoy.workers.git.source import Local, locate
+
+MAX_LISTED = 100
+"""The commits that the message of a squash lists."""
+_SQUASHED = re.compile(r"^(?:commit|Convoy-Squashed:) ([0-9a-f]{40})$", re.MULTILINE)
+"""Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""
+_WEAKENED = re.compile(r"^Convoy-Weakened\S*: .*$", re.MULTILINE)
+
+
+class ApplyOutcome(StrEnum):
+    """What `apply` has done."""
+
+    MERGED = "merged"
+    SQUASHED = "squashed"
+    ALREADY_APPLIED = "already_applied"
+    CONFLICTS = "conflicts"
+    """The working tree has git's conflict markers, and nothing is committed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Applied:
+    """The result of `apply`."""
+
+    job_id: str
+    outcome: ApplyOutcome
+    branch: str
+    """The current branch; empty if `HEAD` is detached."""
+    commit: str
+    """The commit that `HEAD` is on now."""
+    conflicts: tuple[str, ...]
+    summary: str
+    """A sentence for the user."""
+    notes: tuple[str, ...]
+    """Sentences about what is left out, what came along, and what to do next."""
+
+
+async def apply(
+    fleet: Fleet, job: JobState, directory: Path | None = None, *, squash: bool = False
+) -> Applied:
+    """Merge the result of a job into the current branch of a working tree.
+
+    Args:
+        fleet: the connected fleet.
+        job: the job. Its retries and follow-ups count as a part of it.
+        directory: a folder of the job's repository, or of a clone or a worktree of it. Default: the job's.
+        squash: make one commit of the result.
+
+    Raises:
+        BadInput: the job has not ended or has no result, or the merge would touch uncommitted work.
+        Unavailable: the job's repository can't be reached.
+    """
+    found = await read_job_changes(fleet, job)
+    if running := next((one for one in found.jobs if not one.ended), None):
+        short = running.job_id[:SHORT_ID]
+        raise BadInput("job", f"{short} is still {running.status}", f"Wait for it: convoy watch {short}")
+    if found.workspace is None or not found.own:
+        short = found.latest.job_id[:SHORT_ID]
+        raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
+    diff, base = await diff_of(fleet, found, with_binary=False), found.workspace.base
+    return await asyncio.to_thread(_apply, found, diff, base, directory, fleet.cache, squash)
+
+
+def _apply(
+    found: JobChanges, diff: JobDiff, base: Base, directory: Path | None, cache: Path, squash: bool
+) -> Applied:
+    target, source = _open_target(base, directory, cache), open_base(base, cache)
+    target.check_idle()
+    commit, notes = result_commit(found, source)
+    repo, head, short = target.repo, target.head, found.latest.job_id[:SHORT_ID]
+    if commit not in repo:
+        target.fetch(source.repo.path, commit)
+    if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
+        raise BadInput("repository", "HEAD shares no history with the job", f"Switch to {base.ref} first")
+    since = _last_squashed(repo, head, commit)
+    new = list(walk(repo, commit, [head, *filter(None, [since])]))
+    tasks = [one.task for one in map(trailers.of_commit, new) if one is not None]
+    onto = target.branch or "the detached HEAD"
+
+    def result(outcome: ApplyOutcome, summary: str, *more: str, conflicts: Sequence[str] = ()) -> Applied:
+        now, all_notes = target.current_commit(), (*found.notes, *more)
+        return Applied(found.latest.job_id, outcome, target.branch, now, tuple(conflicts), summary, all_notes)
+
+    if diff.is_undone and _holds_all(new, found):
+        raise BadInput("job", f"{short} was undone", "Nothing of it is left to apply")
+    if not new or is_merged(repo, commit, head, tasks if len(tasks) == len(new) else ()):
+        return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
+    notes = (*notes, *_other_jobs(new, found))
+    title = trailers.one_line(job_title(found.jobs[0]), trailers.MAX_SUBJECT)
+    if squash:
+        conflicts = target.squash(commit, _squash_message(title, commit, new), since)
+    else:
+        conflicts = target.merge(commit, f"Merge job {short}: {title}")
+    if conflicts:
+        abort = "git reset --merge" if squash else "git merge --abort"
+        advice = f"Resolve the conflicts, then run `git add` and `git commit`. To give up: {abort}"
+        summary = f"Job {short} conflicts with {onto} in {first_names(conflicts, NAMED)}"
+        return result(ApplyOutcome.CONFLICTS, summary, *notes, advice, conflicts=conflicts)
+    if not target.branch:
+        notes = (*notes, "No branch holds the result yet: git switch -c NAME")
+    outcome = ApplyOutcome.SQUASHED if squash else ApplyOutcome.MERGED
+    what = f"the undoing of job {short}" if diff.is_undone else f"job {short}"
+    return result(
+        outcome, f"{outcome.capitalize()} {what} into {onto}: {counted(len(new), 'commit')}", *notes
+    )
+
+
+def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget:
+    """Open the working tree around a directory, if its repository is related to the job's."""
+    remedy = f"Run `convoy apply` in {base.repository}, or in an up-to-date clone of it"
+    if directory is None:
+        if not isinstance(location := locate(base.repository), Local):
+            raise BadInput("repository", "it is not on this machine", remedy)
+        directory = location.path
+    if not ((root := find_root(directory.absolute())) / ".git").exists():
+        raise BadInput("repository", f"{directory} is in no working tree of git", remedy)
+    target = MergeTarget(root, cache)
+    if base.commit not in target.repo:
+        raise BadInput("repository", f"{root} lacks {base.commit[:12]}, on which the job builds", remedy)
+    return target
+
+
+def _last_squashed(repo: pygit2.Repository, head: str, commit: str) -> str | None:
+    """Return the newest commit of the result that `head` holds as a squash, or the result itself."""
+    named = {one for own in walk(repo, head, [commit]) for one in _SQUASHED.findall(trailers.text_of(own))}
+    if any(one in repo and contains(repo, one, commit) for one in named):
+        return commit
+    return next((str(one.id) for one in walk(repo, commit, [head]) if str(one.id) in named), None)
+
+
+def _holds_all(commits: Sequence[pygit2.Commit], found: JobChanges) -> bool:
+    """Return whether these commits go back to the job's first change."""
+    first = found.own[0]
+    named = (trailers.parse(trailers.text_of(commit)) for commit in commits)
+    return any(one and (one.task, one.change) == (first.task_id, first.number) for one in named)
+
+
+def _other_jobs(commits: Sequence[pygit2.Commit], found: JobChanges) -> tuple[str, ...]:
+    """Name the other jobs that have changes among these commits."""
+    own = {job.job_id for job in found.jobs}
+    named = (trailers.parse(trailers.text_of(one)) for one in reversed(commits) if len(one.parent_ids) == 1)
+    others = list(
+        dict.fromkeys(one.job[:SHORT_ID] for one in named if one and one.job and one.job not in own)
+    )
+    if not others:
+        return ()
+    jobs = f"job{'s' * (len(others) > 1)} {first_names(others, NAMED)}"
+    return (f"The result builds on changes of {jobs}, which come with it",)
+
+
+def _squash_message(title: str, commit: str, commits: Sequence[pygit2.Commit]) -> str:
+    """Return a message that lists the commits, and keeps the trailers by which later jobs know a squash."""
+    texts = [trailers.text_of(one) for one in reversed(commits)]
+    listed = [f"* {first_line(text)}" for text in texts[:MAX_LISTED]]
+    if len(texts) > MAX_LISTED:
+        listed.append(f"* and {len(texts) - MAX_LISTED} more")
+    lines = [f"Convoy-Task: {one.task}" for one in map(trailers.parse, texts) if one and one.task]
+    lines += [line for text in texts for line in _WEAKENED.findall(text)]
+    return "\n".join((title, "", *listed, "", *dict.fromkeys(lines), f"Convoy-Squashed: {commit}", ""))

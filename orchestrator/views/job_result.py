@@ -1,0 +1,183 @@
+"""The result of a job: its own changes among those of its workspace, and their diff.
+
+A job, its retries and its follow-ups count as one piece of work while they share a workspace.
+"""
+
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.drafts import rescue_id
+from codeconvoy.orchestrator.views.lookup import latest_retry, related_jobs
+from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.git.contents import read_contents
+from codeconvoy.workers.merge.object_store import object_store
+from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
+from codeconvoy.workers.tasks.git.revert import Version, own_steps, reverted
+
+NAMED = 5
+"""The files or jobs that a note names."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobChanges:
+    """The changes of a workspace, and which of them are a job's."""
+
+    jobs: Sequence[JobState]
+    """The job, with its retries and follow-ups in the same workspace, oldest first."""
+    workspace: WorkspaceView | None = None
+    """None if the job has not begun."""
+    changes: Sequence[Change] = ()
+    """All changes of the workspace."""
+    undoes: Mapping[int, str] = field(default_factory=dict)
+    """The job that each change of `convoy undo` takes back, by the change's number."""
+
+    @property
+    def latest(self) -> JobState:
+        """The last of the jobs."""
+        return self.jobs[-1]
+
+    @property
+    def own(self) -> list[Change]:
+        """The changes of the jobs, with their rescued drafts and what `convoy undo` has made of them."""
+        job_ids = {job.job_id for job in self.jobs}
+        rescued = {rescue_id(state.task) for job in self.jobs for state in job.tasks.values()}
+        return [
+            change
+            for change in self.changes
+            if not change.commit  # a person's commit is taken in under the id of the job that finds it
+            and (self.undoes.get(change.number, change.job_id) in job_ids or change.task_id in rescued)
+        ]
+
+    @property
+    def notes(self) -> list[str]:
+        """The reasons why the branch lacks a part of what the job was asked for."""
+        job, short = self.latest, self.latest.job_id[:SHORT_ID]
+        if not job.ended:
+            return [f"Job {short} is still {job.status}, so more may land"]
+        notes = []
+        if job.status is not JobStatus.SUCCEEDED:
+            notes.append(f"Job {short} has not finished its work ({job.status}): convoy retry {short}")
+        published = self.workspace.published.change if self.workspace and self.workspace.published else 0
+        if withheld := sum(change.number > published for change in self.own):
+            notes.append(f"The result branch lacks {counted(withheld, 'change')}: convoy publish {short}")
+        return notes
+
+
+@dataclass(frozen=True, slots=True)
+class JobDiff:
+    """What a job has changed, without the work of other jobs and of people."""
+
+    job: JobState
+    """The last of the jobs that have made the changes."""
+    patch: bytes
+    """The changes as `git diff` prints them."""
+    files: tuple[str, ...]
+    is_undone: bool
+    """`convoy undo` has taken all of its changes back."""
+    notes: tuple[str, ...]
+    """Sentences for the user about what the patch lacks, or holds besides."""
+
+
+class _FileSides(NamedTuple):
+    before: Version
+    after: Version
+    is_mixed: bool = False
+    """`after` also holds work of others that can't be separated."""
+
+
+async def read_job_changes(fleet: Fleet, job: JobState) -> JobChanges:
+    """Return the changes of a job. If it has none, and was retried in another workspace, those of the retry.
+
+    Raises:
+        Unavailable: the projection is too far behind.
+    """
+    jobs = await fleet.jobs().jobs()
+    found = await _read_changes(fleet, job, jobs)
+    retry = latest_retry(found.latest, jobs)
+    return found if found.own or retry is found.latest else await _read_changes(fleet, retry, jobs)
+
+
+async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -> JobChanges:
+    workspaces, name = fleet.workspaces(), job.spec.workspace if job.spec else ""
+    if not name or await workspaces.view(name) is None:
+        return JobChanges([job])
+    family = [one for one in related_jobs(job, jobs) if one.spec and one.spec.workspace == name]
+    await workspaces.snapshot(name, (), after=max(one.change for one in family))
+    view, changes = await workspaces.view(name), await workspaces.changes(name)
+    records, undoes = fleet.records(), {}
+    for change in changes:
+        if not change.job_id and not change.commit:
+            record = await records.proposal(name, change.offset)
+            match record and record.payload:
+                case Proposed(result=Worked(reverts=job_id)) if job_id:
+                    undoes[change.number] = job_id
+    return JobChanges(family, view, changes, undoes)
+
+
+async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True) -> JobDiff:
+    """Return the diff of a job, which may still run. It is made from the log, so it needs no branch.
+
+    Raises:
+        BadInput, Unavailable: the repository is needed for the old content of a file, and can't be read.
+    """
+    return await diff_of(fleet, await read_job_changes(fleet, job), with_binary=with_binary)
+
+
+async def diff_of(fleet: Fleet, found: JobChanges, *, with_binary: bool = True) -> JobDiff:
+    """Do what `read_job_diff` does, for changes that are loaded already."""
+    own = found.own
+    numbers = {change.number for change in own}
+    paths = sorted({file.path for change in own for file in change.files})
+    versions = await _read_versions(fleet, found.workspace, paths, numbers) if found.workspace else {}
+    sides = await asyncio.to_thread(lambda: {path: _sides(versions[path], numbers) for path in paths})
+    changed = {path: one for path, one in sides.items() if one.before.entry != one.after.entry}
+    was_undone, notes = not numbers.isdisjoint(found.undoes), found.notes
+    if was_undone:
+        notes.append("A part of the job was undone" if changed else "The job was undone")
+    if mixed := [path for path, one in changed.items() if one.is_mixed]:
+        notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
+    patch = await asyncio.to_thread(_patch, changed, with_binary)
+    return JobDiff(found.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
+
+
+async def _read_versions(
+    fleet: Fleet, view: WorkspaceView, paths: Sequence[str], own: Collection[int]
+) -> dict[str, list[SeenFile]]:
+    """Return the versions of each file, from the one before the first own change to the last own one."""
+    workspaces = fleet.workspaces()
+    wanted: list[SeenFile] = []
+    for path in paths:
+        versions = list(await workspaces.versions(view.name, path))
+        if versions[0].change in own:
+            versions.insert(0, SeenFile(path))
+        positions = [index for index, version in enumerate(versions) if version.change in own]
+        wanted += versions[positions[0] - 1 : positions[-1] + 1]
+    found: dict[str, list[SeenFile]] = {path: [] for path in paths}
+    for file in await read_contents(workspaces, view.name, wanted, view.base, fleet.cache):
+        found[file.path].append(file)
+    return found
+
+
+def _sides(versions: Sequence[SeenFile], own: set[int]) -> _FileSides:
+    """Return a file without a job's changes, and with them."""
+    first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
+    without = reverted(last, own_steps(versions, own))
+    return _FileSides(first, last, is_mixed=True) if without is None else _FileSides(without, last)
+
+
+def _patch(files: Mapping[str, _FileSides], with_binary: bool) -> bytes:
+    with object_store() as store:
+        trees = []
+        for side in ({p: one.before for p, one in files.items()}, {p: one.after for p, one in files.items()}):
+            for version in side.values():
+                store.add(version.content or b"")
+            trees.append(store.tree({path: one.entry for path, one in side.items() if one.entry}))
+        return store.patch(trees[0], trees[1], with_binary=with_binary)

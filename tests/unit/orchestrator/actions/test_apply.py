@@ -1,0 +1,195 @@
+"""`convoy diff` and `convoy apply`, judged by plain git."""
+
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, apply
+from codeconvoy.orchestrator.actions.undo import undo
+from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline, Retry, TaskSpec
+from tests.support.daily_jobs import DailyJobs, daily_jobs, texts_of
+from tests.support.git_repos import commit, git, repository
+
+FILES = {"a.txt": "one\n", "src/b.txt": "two\n", ".gitignore": "*.log\nbuild\n"}
+BOTH_WAYS = pytest.mark.parametrize("squash", [False, True], ids=["merge", "squash"])
+
+
+@pytest.fixture
+def jobs(tmp_path: Path) -> Iterator[DailyJobs]:
+    repo = repository(tmp_path / "repo", {path: text.encode() for path, text in FILES.items()})
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with daily_jobs(repo) as running:
+        yield running
+
+
+def run(jobs: DailyJobs, path: str, text: str, **fields) -> JobState:
+    return jobs.end_of(jobs.submit(path, text, **fields))
+
+
+def applied(jobs: DailyJobs, job: JobState, directory: Path | None = None, squash: bool = False) -> Applied:
+    return jobs.wait(apply(jobs.fleet, job, directory, squash=squash))
+
+
+def diff(jobs: DailyJobs, job: JobState) -> JobDiff:
+    return jobs.wait(read_job_diff(jobs.fleet, job))
+
+
+@BOTH_WAYS
+def test_a_job_is_applied_once_from_a_subdirectory_beside_uncommitted_work(jobs, squash):
+    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    subprocess.run(["git", "apply", "--check"], input=diff(jobs, job).patch, cwd=repo, check=True)
+    own = commit(repo, {"mine.txt": b"mine\n"})
+    (repo / "src/b.txt").write_text("unsaved\n")
+    done = applied(jobs, job, repo / "src", squash)
+    assert texts_of(repo, "main") == {**FILES, "a.txt": "1\n", "mine.txt": "mine\n"}
+    assert git(repo, "log", "-1", "--format=%P").split() == [own, *[job.published.commit] * (not squash)]
+    assert git(repo, "status", "--porcelain") == "M src/b.txt"
+    for again in (False, True):
+        assert applied(jobs, job, squash=again).outcome is ApplyOutcome.ALREADY_APPLIED
+    assert git(repo, "rev-parse", "HEAD") == done.commit
+    assert "starts" in run(jobs, "c.txt", "3\n").imported.start  # the next job knows that it was applied
+
+
+@BOTH_WAYS
+@pytest.mark.parametrize(
+    ("written", "mine", "is_staged"),
+    [
+        ("a.txt", "a.txt", False),
+        ("new.txt", "new.txt", False),
+        ("new.log", "new.log", False),
+        ("build/x.txt", "build", False),
+        ("build", "build/deep/x.o", False),
+        ("a.txt", "src/b.txt", True),
+    ],
+)
+def test_uncommitted_work_is_never_touched(jobs, squash, written, mine, is_staged):
+    repo, job = jobs.repo, run(jobs, written, "agent\n")
+    head = commit(repo, {"other.txt": b"so that it is no fast-forward\n"})
+    (repo / mine).parent.mkdir(parents=True, exist_ok=True)
+    (repo / mine).write_text("precious\n")
+    if is_staged:
+        git(repo, "add", mine)
+    before = git(repo, "status", "--porcelain", "--ignored")
+    with pytest.raises(BadInput, match=f"(overwritten|staged): {mine}"):
+        applied(jobs, job, squash=squash)
+    assert (repo / mine).read_text() == "precious\n"
+    assert (git(repo, "rev-parse", "HEAD"), git(repo, "status", "--porcelain", "--ignored")) == (head, before)
+
+
+def test_an_ignored_file_in_a_renamed_folder_is_not_touched(jobs):
+    repo, job = jobs.repo, run(jobs, "src/new.log", "agent\n")
+    git(repo, "mv", "src", "lib")
+    commit(repo, {})
+    (repo / "lib/new.log").write_text("precious\n")
+    with pytest.raises(BadInput, match=r"overwritten: lib/new\.log"):
+        applied(jobs, job)
+
+
+@BOTH_WAYS
+def test_conflicts_are_left_as_git_leaves_them(jobs, squash):
+    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    head = commit(repo, {"a.txt": b"uno\n"})
+    done = applied(jobs, job, squash=squash)
+    assert (done.outcome, done.conflicts, done.commit) == (ApplyOutcome.CONFLICTS, ("a.txt",), head)
+    assert git(repo, "status", "--porcelain") == "UU a.txt" and "<<<<<<<" in (repo / "a.txt").read_text()
+    with pytest.raises(BadInput, match=r"unresolved conflicts|a merge is in progress"):
+        applied(jobs, job)
+    (repo / "a.txt").write_text("both\n")
+    git(repo, "commit", "--all", "--no-edit")
+    assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
+
+
+@BOTH_WAYS
+def test_jobs_that_share_a_workspace_are_shown_and_applied_apart(jobs, squash):
+    repo, first, second = jobs.repo, run(jobs, "a.txt", "1\n"), run(jobs, "a.txt", "2\n")
+    third, fourth = run(jobs, "c.txt", "3\n"), run(jobs, "d.txt", "4\n")
+    assert diff(jobs, first).patch.endswith(b"-one\n+1\n") and diff(jobs, second).patch.endswith(b"-1\n+2\n")
+    assert diff(jobs, third).files == ("c.txt",)
+    assert applied(jobs, first, squash=squash).notes == ()
+    assert texts_of(repo, "main") == {**FILES, "a.txt": "1\n"}
+    (note,) = applied(jobs, third, squash=squash).notes
+    assert second.job_id[:8] in note and first.job_id[:8] not in note and fourth.job_id[:8] not in note
+    assert texts_of(repo, "main") == {**FILES, "a.txt": "2\n", "c.txt": "3\n"}
+    assert applied(jobs, second, squash=squash).outcome is ApplyOutcome.ALREADY_APPLIED
+
+
+def test_undone_work_is_neither_shown_nor_applied(jobs):
+    first, second = run(jobs, "a.txt", "1\n"), run(jobs, "c.txt", "3\n")
+    jobs.wait(undo(jobs.fleet, first, ()))
+    assert (diff(jobs, first).patch, diff(jobs, first).is_undone) == (b"", True)
+    with pytest.raises(BadInput, match="was undone"):
+        applied(jobs, first)
+    applied(jobs, second)
+    assert texts_of(jobs.repo, "main") == {**FILES, "c.txt": "3\n"}
+    jobs.wait(undo(jobs.fleet, second, ()))
+    assert "undoing" in applied(jobs, second).summary
+    assert texts_of(jobs.repo, "main") == FILES
+
+
+def test_a_partial_job_is_applied_with_a_note_and_its_retry_belongs_to_it(jobs):
+    tasks = (TaskSpec(role="writer", path="a.txt", goal="1\n"),)
+    spec = JobSpec(
+        repository=str(jobs.repo),
+        workspace="w",
+        tasks=tasks,
+        pipeline=Pipeline(generate=(), review=(), test=()),
+    )
+    job = jobs.wait(jobs.fleet.do("j", spec))
+    partial = msgspec.structs.replace(job, status=JobStatus.PARTIAL)
+    assert "convoy retry j" in applied(jobs, partial).notes[0]
+    with pytest.raises(BadInput, match="still running"):
+        applied(jobs, msgspec.structs.replace(job, status=JobStatus.RUNNING))
+    retry = run(jobs, "c.txt", "3\n", workspace="w", retry=Retry(job="j"))
+    assert diff(jobs, partial).files == diff(jobs, retry).files == ("a.txt", "c.txt")
+    assert applied(jobs, partial).notes == ()
+    assert texts_of(jobs.repo, "main") == {**FILES, "a.txt": "1\n", "c.txt": "3\n"}
+
+
+@pytest.mark.parametrize("what", ["deleted", "reset", "extended", "reworded"])
+def test_a_branch_that_a_person_has_changed(jobs, what):
+    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    branch, mine = job.published.branch, {}
+    if what in ("deleted", "reset"):
+        git(repo, "branch", *(("-D", branch) if what == "deleted" else ("-f", branch, "main")))
+    else:
+        git(repo, "switch", branch)
+        (repo / "mine.txt").write_text("mine\n")
+        git(repo, "add", ".")
+        git(repo, "commit", "-m", "Mine", *["--amend"] * (what == "reworded"))
+        git(repo, "switch", "main")
+        mine = {"mine.txt": "mine\n"}
+    assert diff(jobs, job).files == ("a.txt",)
+    assert len(applied(jobs, job).notes) == (what != "extended")
+    assert texts_of(repo, "main") == {**FILES, "a.txt": "1\n", **mine}
+
+
+def test_pruned_commits_and_other_repositories_are_refused(jobs, tmp_path):
+    job = run(jobs, "a.txt", "1\n")
+    with pytest.raises(BadInput, match="on which the job builds"):
+        applied(jobs, job, repository(tmp_path / "other", {"x": b"x"}))
+    git(jobs.repo, "branch", "-D", job.published.branch)
+    git(jobs.repo, "gc", "--prune=now")
+    with pytest.raises(BadInput, match=r"commits are gone.*convoy publish"):
+        applied(jobs, job)
+
+
+def test_a_clone_with_a_detached_head_gets_the_result_and_runs_no_hook(jobs, tmp_path):
+    git(tmp_path, "clone", "--no-local", str(jobs.repo), "clone")
+    clone, job = tmp_path / "clone", run(jobs, "a.txt", "1\n")
+    git(clone, "switch", "--detach")
+    hook = clone / ".git/hooks/post-merge"
+    hook.parent.mkdir(exist_ok=True)
+    hook.write_text("#!/bin/sh\ntouch ran\n")
+    hook.chmod(0o755)
+    done = applied(jobs, job, clone)
+    assert (done.branch, done.notes) == ("", ("No branch holds the result yet: git switch -c NAME",))
+    assert (clone / "a.txt").read_text() == "1\n" and not (clone / "ran").exists()
+    assert texts_of(clone, "main") == texts_of(jobs.repo, "main") == FILES

@@ -57,6 +57,7 @@ nav:
           - guides/submitting.md
       - Operate:
           - guides/local-fleet.md
+          - guides/container.md
           - guides/deployment.md
           - guides/kubernetes.md
           - guides/runbook.md

@@ -149,6 +149,12 @@ class Settings(BaseSettings):
     """Address that they listen on; in a container 0.0.0.0."""
     board_token: SecretStr | None = None
     """The token that the board asks for; if unset, a random one, which a local fleet keeps."""
+    container_base: Annotated[str, Field(pattern=r"\A\w\S*\z")] = "debian:12-slim"
+    """The image on which `convoy container` builds its own."""
+    published_ports: Annotated[
+        tuple[Annotated[int, Field(ge=1, le=65_535)], ...], NoDecode, _split_at(",")
+    ] = ()
+    """In a container: the ports that the host's loopback has under the same numbers. Boards use them."""
     notify: str = Field("", repr=False)
     """A shell command that gets JSON on its standard input when a job ends or needs a person."""
     schema_registry: str = ""

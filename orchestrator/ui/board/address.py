@@ -2,7 +2,7 @@
 
 import secrets
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from hashlib import sha256
@@ -69,7 +69,10 @@ def listening(
     with ExitStack() as stack:
         # Boards with other options have other users, who must not share a token.
         file = _open_address_file(settings.data, f"{host} {port} {allowed_hosts} {is_read_only}", stack)
-        listener, own_token = _listen_again(file, host, port)
+        is_published = (host, port) == (LOOPBACK, 0) and settings.published_ports
+        listener, own_token = _listen_again(
+            file, host, port, settings.published_ports if is_published else ()
+        )
         stack.enter_context(listener)
         name = "localhost" if host in _ANY_ADDRESS else f"[{host}]" if ":" in host else host
         chosen = settings.board_token.get_secret_value() if settings.board_token else ""
@@ -96,19 +99,31 @@ def _open_address_file(data: Path, options: str, stack: ExitStack) -> IO[bytes] 
     return file if lock(file) else None
 
 
-def _listen_again(file: IO[bytes] | None, host: str, port: int) -> tuple[socket.socket, str]:
+def _listen_again(
+    file: IO[bytes] | None, host: str, port: int, published: Sequence[int]
+) -> tuple[socket.socket, str]:
     """Return a listener and a token: those in the file if possible, else new ones, which it then holds."""
+    if published:  # an engine forwards them to the container's interface, not to its loopback
+        host = _ANY_ADDRESS[0]
     if file is not None:
         with suppress(msgspec.DecodeError, BadInput):
             last = msgspec.json.decode(file.read(), type=_Address)
-            return _listen(host, last.port), last.token
+            if not published or last.port in published:
+                return _listen(host, last.port), last.token
     # A program that has taken the old port may have got the old token from a browser.
-    listener, token = _listen(host, port), secrets.token_hex(16)
+    listener, token = _listen_on_first(host, published or (port,)), secrets.token_hex(16)
     if file is not None:
         with suppress(OSError):  # on a full disk, the next board has another address
             file.truncate(file.seek(0))
             file.write(msgspec.json.encode(_Address(listener.getsockname()[1], token)))
     return listener, token
+
+
+def _listen_on_first(host: str, ports: Sequence[int]) -> socket.socket:
+    for port in ports[:-1]:
+        with suppress(BadInput):
+            return _listen(host, port)
+    return _listen(host, ports[-1])
 
 
 def _listen(host: str, port: int) -> socket.socket:

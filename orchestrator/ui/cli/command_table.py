@@ -124,6 +124,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "clean": Command("clean", "clean", HelpSection.OPERATIONS),
     "forget": Command("forget", "forget", HelpSection.OPERATIONS),
     "shell": Command("shell", "shell", HelpSection.ALONE, _OPTIONS_FIRST),
+    "container": Command("container", "container", HelpSection.ALONE, _OPTIONS_FIRST),
     "merge": Command("merge", "merge", HelpSection.ALONE, _UNPARSED),
 }
 """The commands by name, in the order in which each section of `convoy --help` lists them."""

@@ -1,0 +1,1 @@
+"""Runs a whole local fleet in one container, for machines that lack the sandbox."""

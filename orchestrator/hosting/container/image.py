@@ -1,0 +1,81 @@
+"""Builds the image from the installed codeconvoy, so that both are always the same version."""
+
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from hashlib import sha256
+from importlib import import_module, metadata
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
+from codeconvoy.schemas.errors import Unavailable
+
+NAME = "codeconvoy-local"
+BUILD_SECONDS = 3_600
+_PACKAGES = ("schemas", "workers", "orchestrator")
+_REQUIREMENT = re.compile(r"([\w.-]+)(\[[^\]]*\])?")
+
+
+def build_context() -> dict[str, bytes]:
+    """Return the files from which the image is built."""
+    own = metadata.distribution("codeconvoy")
+    files = {
+        "Containerfile": Path(__file__).with_name("Containerfile").read_bytes(),
+        "requirements.txt": "\n".join(sorted(set(_requirements(own)))).encode(),
+        f"source/codeconvoy-{own.version}.dist-info/METADATA": (own.read_text("METADATA") or "").encode(),
+    }
+    for package in _PACKAGES:
+        folder = Path(import_module(f"codeconvoy.{package}").__path__[0])
+        for path in sorted(folder.rglob("*")):
+            if path.suffix != ".pyc" and path.is_file():
+                files[f"source/codeconvoy/{package}/{path.relative_to(folder)}"] = path.read_bytes()
+    return files
+
+
+def _requirements(own: metadata.Distribution) -> Iterator[str]:
+    """Yield the versions that are installed here, with those of the extras that the user has chosen."""
+    for line in own.requires or ():
+        if (found := _REQUIREMENT.match(line)) and found[1] != "codeconvoy":
+            try:
+                yield f"{found[0]}=={metadata.version(found[1])}"
+            except metadata.PackageNotFoundError:
+                if "extra ==" not in line:  # it is meant for Linux
+                    yield line
+
+
+def image_tag(files: Mapping[str, bytes], base: str) -> str:
+    """Return a name that changes with every file and with the base's name."""
+    digest = sha256(base.encode())
+    for path, content in files.items():
+        digest.update(f"\0{path}\0{len(content)}\0".encode() + content)
+    return f"{NAME}:{digest.hexdigest()[:12]}"
+
+
+def provide_image(engine: ContainerEngine, base: str, note: Callable[[str], None]) -> str:
+    """Return the image's name, after building it if the engine lacks it.
+
+    Raises:
+        Unavailable: the build fails.
+    """
+    files = build_context()
+    tag = image_tag(files, base)
+    if engine.call("image", "inspect", "--format", "{{.Id}}", tag).status == 0:
+        return tag
+    note(f"Building the image {tag} on {base}. The first build takes a few minutes.")
+    with TemporaryDirectory(prefix="convoy-image-") as context:
+        for name, content in files.items():
+            (path := Path(context, name)).parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+        options = ["-f", f"{context}/Containerfile", "--build-arg", f"BASE={base}", "-t", tag, "-t", NAME]
+        try:
+            # Its progress goes to stderr: stdout belongs to the command, which may print JSON.
+            argv = [engine.program, "build", *options, context]
+            subprocess.run(
+                argv, stdin=subprocess.DEVNULL, stdout=sys.stderr, timeout=BUILD_SECONDS, check=True
+            )
+        except (OSError, subprocess.SubprocessError) as error:
+            remedy = "See its output above. The base must be Debian 12 or Ubuntu 24.04, or later"
+            raise Unavailable("Container", f"{engine.program} can't build the image", remedy) from error
+    return tag

@@ -33,6 +33,7 @@ DATA_NAME = ".convoy"
 PREFIX_PATTERN = "[A-Za-z0-9][A-Za-z0-9._-]{0,99}"
 MAX_PARTITIONS = 1_000
 MAX_GRACE_SECONDS = 7 * 24 * 3_600
+MAX_LINGER_SECONDS = 24 * 3_600
 MAX_KEEP_SECONDS = 10 * 366 * 24 * 3_600
 MAX_KEEP_MEGABYTES = 1_000_000
 
@@ -214,6 +215,8 @@ class Settings(BaseSettings):
     """Checks that a runner starts side by side for the gate of one workspace."""
     grace_seconds: Annotated[float, Field(ge=0, le=MAX_GRACE_SECONDS)] = GRACE_SECONDS
     """How long a worker lets its running agents finish after SIGTERM, before it hands over the rest."""
+    linger_seconds: Annotated[float, Field(ge=0, le=MAX_LINGER_SECONDS)] = 600
+    """How long a fleet on demand stays after the last command at a terminal."""
 
     def for_workers(self, kafka: str = "", redis: str = "") -> WorkerSettings:
         """Return the settings that workers get. `kafka` and `redis` replace the addresses that are set."""

@@ -7,15 +7,16 @@ A lease is a connection to the fleet's Unix socket, so it ends with its command,
     command → fleet    end of file, when the command is done
     fleet → command    end of file: at once, or after the last lease when the fleet has ended
 
-A request may name a job. The fleet then holds a lease for that job, until the job ends.
+A request may name a job. The fleet then holds a lease for that job, until the job ends. It may also ask the
+fleet to linger for some time after the lease.
 """
 
 import os
 import re
+import select
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -26,9 +27,13 @@ import msgspec
 from codeconvoy.orchestrator.fleet.connection import find_connection
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_lock
+from codeconvoy.orchestrator.hosting.local.fingerprints import fleet_fingerprint, process_fingerprints
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.workers.disk_space import find_full_disk
 
 START_SECONDS = 600.0
@@ -51,6 +56,24 @@ class LeaseRequest(msgspec.Struct, frozen=True):
     PATH."""
     job_id: str = ""
     """A job that keeps the fleet running after the command has ended."""
+    linger_seconds: float = 0
+    """How long the fleet shall stay after this lease, and after that job."""
+    directory: bytes = b""
+    """The working directory for components that don't run yet."""
+    fleet: str | None = ""
+    """An idle fleet that was started with another fingerprint stops instead of answering. None fits all."""
+    fingerprints: dict[str, str] = {}
+    """Processes that were started with other ones are replaced, unless another job uses the fleet."""
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """The environment as text."""
+        return {os.fsdecode(key): os.fsdecode(value) for key, value in self.environment.items()}
+
+    @property
+    def has_roles(self) -> bool:
+        """Whether it asks for workers with agents."""
+        return not set(self.components) <= {*FOLDS, *SERVICE_ROLES}
 
 
 class LeaseGrant(msgspec.Struct, frozen=True):
@@ -60,6 +83,12 @@ class LeaseGrant(msgspec.Struct, frozen=True):
     """All components that the fleet has now."""
     failure: tuple[str, str] | None = None
     """Reason and remedy, if a requested component did not start."""
+    outdated: frozenset[str] = frozenset()
+    """The fingerprints in which processes differ that could not be replaced."""
+    linger_seconds: float = 0
+    """How long the fleet will stay after this lease."""
+    stops_in_seconds: float | None = None
+    """The time that the fleet had left, if it was lingering."""
 
 
 @contextmanager
@@ -102,26 +131,30 @@ def has_history(settings: Settings) -> bool:
 
 @contextmanager
 def lease(
-    settings: Settings, components: Sequence[str], say: Say, job_id: str = ""
+    settings: Settings, components: Sequence[str], say: Say, job_id: str = "", *, lingers: bool = False
 ) -> Iterator[LeaseGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
     Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
-    until that job has ended.
+    until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
 
     Raises:
         Unavailable: the fleet or one of the components does not start.
         BadInput: the fleet refuses a setting or its stored data.
     """
-    request, wait = _request(settings, components, job_id), _Wait(settings.data, say)
+    wait, request = _Wait(settings.data, say), None
     while not has_standing_fleet(settings):
         connection, process = _connect_or_start(settings, say)
+        request = request or _request(settings, components, job_id, lingers)  # while the fleet starts
         if connection is not None:
             with connection:
                 if (grant := _ask(connection, request, wait)) is not None:
                     try:
                         if grant.failure:
                             raise Unavailable("fleet", *grant.failure)
+                        if process is not None and grant.linger_seconds:
+                            stays = duration(grant.linger_seconds)
+                            say(f"It stays for {stays} after the last command. Stop it: convoy down")
                         yield grant
                         return
                     finally:
@@ -142,11 +175,33 @@ def join(settings: Settings, say: Say) -> Iterator[LeaseGrant | None]:
     while is_on_demand(settings):
         if (connection := _connect(settings.data)) is not None:
             with connection:
-                if (grant := _ask(connection, LeaseRequest((), {}), wait)) is not None:
+                if (grant := _ask(connection, LeaseRequest((), {}, fleet=None), wait)) is not None:
                     yield grant
                     return
         wait.pause()  # it is starting or stopping
     yield None
+
+
+def linger_left(settings: Settings, say: Say) -> float | None:
+    """Return the seconds after which a lingering fleet stops; None if none lingers here."""
+    with join(settings, say) as grant:
+        return None if grant is None else grant.stops_in_seconds
+
+
+def has_working_fleet(settings: Settings, say: Say) -> bool:
+    """Whether there is a fleet that may work on open jobs, which a lingering one does not."""
+    return has_fleet(settings) and linger_left(settings, say) is None
+
+
+def stop_lingering(settings: Settings, say: Say) -> None:
+    """Stop the fleet in this directory if it only lingers, and wait for its end."""
+    wait = _Wait(settings.data, say)
+    while is_locked(settings.data / LOCK):
+        if (connection := _connect(settings.data)) is not None:
+            with connection:
+                if _ask(connection, LeaseRequest((), {}, fleet=""), wait) is not None:
+                    return  # it is in use
+        wait.pause()
 
 
 class _Wait:
@@ -156,8 +211,13 @@ class _Wait:
         self._logs, self._say, self._pauses = data / "logs", say, 0
         self._outages = OutageNotes(data, (data.absolute(),), say)
 
-    def pause(self) -> None:
-        time.sleep(_POLL_SECONDS)
+    def pause(self, connection: socket.socket | None = None) -> None:
+        """Wait a moment, or until the connection has something to read."""
+        waiting = select.poll()
+        if connection is not None:
+            waiting.register(connection, select.POLLIN)
+        if waiting.poll(_POLL_SECONDS * 1000):
+            return
         self._outages.update()
         self._pauses += 1
         if self._pauses * _POLL_SECONDS > START_SECONDS:
@@ -166,12 +226,23 @@ class _Wait:
             self._say(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
 
 
-def _request(settings: Settings, components: Sequence[str], job_id: str) -> LeaseRequest:
+def _request(settings: Settings, components: Sequence[str], job_id: str, lingers: bool) -> LeaseRequest:
+    return LeaseRequest(
+        tuple(components),
+        _environment(settings),
+        job_id,
+        settings.linger_seconds if lingers else 0,
+        os.getcwdb(),
+        fleet_fingerprint(settings),
+        dict(process_fingerprints(settings, components)),
+    )
+
+
+def _environment(settings: Settings) -> dict[bytes, bytes]:
     # The fleet may have another working directory.
     paths = {b"CONVOY_ROLES": settings.roles, b"CONVOY_CACHE": settings.cache}
     absolute = {name: bytes(path.absolute()) for name, path in paths.items() if path is not None}
-    parallel = {b"CONVOY_PARALLEL": b"%d" % settings.parallel}
-    return LeaseRequest(tuple(components), {**os.environb, **absolute, **parallel}, job_id)
+    return {**os.environb, **absolute, b"CONVOY_PARALLEL": b"%d" % settings.parallel}
 
 
 def _connect(data: Path) -> socket.socket | None:
@@ -210,7 +281,8 @@ def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket
     ours, theirs = socket.socketpair()
     with theirs, log.open("ab") as output:
         return ours, subprocess.Popen(
-            (*argv, "--data", settings.data),
+            (*argv, "--data", settings.data.absolute()),
+            env=_environment(settings),
             stdin=theirs.fileno(),
             stdout=output,
             stderr=output,
@@ -230,13 +302,13 @@ def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> Lease
                     return None
                 line += received
             except BlockingIOError:
-                wait.pause()
+                wait.pause(connection)
         return msgspec.json.decode(line, type=LeaseGrant)
     return None
 
 
 def _release(connection: socket.socket, data: Path, say: Say) -> None:
-    """End a lease. After the last one, wait for the fleet's end, so that nothing outlives the command."""
+    """End a lease. After the last one, wait until the fleet has ended or lingers, so that no work goes on."""
     connection.settimeout(STOP_SECONDS)
     try:
         connection.shutdown(socket.SHUT_WR)

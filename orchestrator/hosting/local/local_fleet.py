@@ -207,11 +207,11 @@ async def create_topics(fleet: Fleet) -> None:
 
 async def is_projected(fleet: Fleet) -> bool:
     """Whether the logs have been folded into Redis. Until then, lists of jobs would be incomplete."""
+    wanted = dict.fromkeys(range(fleet.topics.partitions), (LIVE,))
     try:
         for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS, DETECTOR)):
-            for partition in range(fleet.topics.partitions):
-                if (await store.load(partition, (LIVE,))).fields[0] is None:
-                    return False
+            if any(one.fields[0] is None for one in (await store.load_all(wanted)).values()):
+                return False
     except Unavailable:  # a Redis that comes back is empty
         return False
     return True

@@ -1,7 +1,7 @@
 """A fleet on demand: it starts the components that commands ask for, and stops after their last lease.
 
-Each component is started once. A second worker of a role would take partitions from the first, and so
-interrupt the agents that are at work. `leases.py` has the protocol.
+A lease may ask it to linger, so that the next command need not wait for a start. While it lingers, it works
+on no job: if one is open, only the broker and Redis stay. `leases.py` has the protocol.
 """
 
 import asyncio
@@ -9,28 +9,34 @@ import os
 import signal
 import socket
 import time
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
 
 import msgspec
+from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.connection import Connection, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.fingerprints import changed_parts
+from codeconvoy.orchestrator.hosting.local.leased_processes import LeasedProcesses
 from codeconvoy.orchestrator.hosting.local.leases import LeaseGrant, LeaseRequest, socket_address
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
-    child_environment,
     create_topics,
     is_projected,
-    local_service,
+    service_paths,
     settings_at,
 )
-from codeconvoy.orchestrator.hosting.local.supervisor import Child, State, Supervisor, stop_or_hurry
-from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
+from codeconvoy.orchestrator.hosting.local.supervisor import State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
 
-_POLL_SECONDS = 0.1
+_POLL_SECONDS = 0.05
+_IDLE_POLL_SECONDS = 0.5
+_LIST_SECONDS = 10.0
 _RECOVER_SECONDS = 60.0
 """How long an unhealthy process may take to recover, before a waiting command fails with its problems."""
 _MAX_REQUEST_BYTES = 16 * 2**20
@@ -45,15 +51,22 @@ class OnDemandFleet:
     def __init__(self, settings: Settings, connection: Connection, follow_job: FollowJob) -> None:
         self._settings, self._connection, self._follow_job = settings, connection, follow_job
         self._supervisor = Supervisor((), {})
-        self._children: dict[str, Child] = {}
-        """The process of each component."""
-        self._leases: set[asyncio.StreamWriter] = set()
+        self._processes = LeasedProcesses(settings, connection, self._supervisor)
+        self._changing = asyncio.Lock()
+        """Held while processes are added or removed."""
+        self._leases: dict[asyncio.StreamWriter, LeaseRequest | None] = {}
+        """The leases of commands, each with its request once that has been taken on."""
         self._detached: set[asyncio.Task[None]] = set()
         """The leases of jobs."""
+        self._fingerprint: str | None = None
+        """The fingerprint of the command that has started this fleet."""
+        self._lingers_until = 0.0
+        self._all_ended_at: list[int] | None = None
+        """The offsets of the projection of jobs at which no job was found open."""
         self._stop, self._hurry, self._has_topics = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def run(self, first: socket.socket) -> None:
-        """Run until the last lease has ended, or a signal arrives. `first` is the starter's lease.
+        """Run until the fleet is no longer needed, or a signal arrives. `first` is the starter's lease.
 
         Raises:
             BadInput: a topic has another partition count than the settings say.
@@ -64,14 +77,14 @@ class OnDemandFleet:
             async with connect(settings_at(self._settings, self._connection), os.environ) as fleet:
                 serve = partial(self._serve, fleet)
                 streams = await asyncio.open_unix_connection(sock=first, limit=_MAX_REQUEST_BYTES)
-                starter = asyncio.create_task(serve(*streams))
+                starter = asyncio.create_task(serve(*streams, is_starter=True))
                 server = await asyncio.start_unix_server(
                     serve, address, limit=_MAX_REQUEST_BYTES, start_serving=False
                 )
                 try:
                     os.chmod(address, 0o600)  # a request runs programs as this user
                     await server.start_serving()
-                    await self._supervise(fleet)
+                    await self._supervise(fleet, address)
                     await asyncio.gather(*self._detached)
                 finally:
                     starter.cancel()
@@ -79,11 +92,18 @@ class OnDemandFleet:
                     with suppress(FileNotFoundError):
                         os.unlink(address)
 
-    async def _supervise(self, fleet: Fleet) -> None:
+    async def _supervise(self, fleet: Fleet, address: str) -> None:
         supervising = asyncio.create_task(self._supervisor.run(self._stop, self._hurry))
         try:
             await create_topics(fleet)
             self._has_topics.set()
+            while not (self._stop.is_set() or supervising.done()):
+                if self._is_unused and not os.path.exists(address):  # noqa: ASYNC240
+                    # Its directory was removed, as by `git clean`. The next fleet may start there at once.
+                    self._hurry.set()
+                    self._stop.set()
+                await self._rest_if_unused(fleet)
+                await sleep_unless(self._stop, _IDLE_POLL_SECONDS)
         except BaseException:
             self._hurry.set()
             self._stop.set()
@@ -91,73 +111,136 @@ class OnDemandFleet:
         finally:
             await supervising
 
-    async def _serve(self, fleet: Fleet, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serve one lease. A command that comes too late gets no grant, and starts the next fleet."""
-        self._leases.add(writer)
+    async def _serve(
+        self,
+        fleet: Fleet,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        is_starter: bool = False,
+    ) -> None:
+        """Serve one lease. A command that gets no grant starts the next fleet, after this one has ended."""
+        self._leases[writer] = None
         try:
             with suppress(ConnectionError, asyncio.IncompleteReadError):
                 request = msgspec.json.decode(await reader.readuntil(), type=LeaseRequest)
-                began = time.monotonic()
-                while not (self._stop.is_set() or reader.at_eof()):
-                    if (
-                        grant := await self._try_grant(fleet, self._start_missing(request), began)
-                    ) is not None:
-                        if request.job_id:
-                            self._detach(fleet, request)
+                if is_starter:
+                    self._fingerprint = request.fleet
+                if (grant := await self._grant(fleet, request, reader, writer)) is not None:
+                    if request.job_id:
+                        self._detach(fleet, request)
+                    try:
                         writer.write(msgspec.json.encode(grant) + b"\n")
                         await reader.read()
-                        break
-                    await asyncio.sleep(_POLL_SECONDS)
+                    finally:
+                        self._linger(grant.linger_seconds)
         finally:
-            self._leases.remove(writer)
-            if self._stop_if_unused():
+            del self._leases[writer]
+            await self._rest_if_unused(fleet)
+            if self._stop.is_set() and self._is_unused:
                 with suppress(OSError):
                     # This copy is closed by the end of the process, which the last command waits for.
                     os.dup(writer.get_extra_info("socket").fileno())
             writer.close()
 
+    async def _grant(
+        self, fleet: Fleet, request: LeaseRequest, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> LeaseGrant | None:
+        """Answer a request once its components run. None if the fleet or the command ends first."""
+        is_idle, began = len(self._leases) == 1 and not self._detached, time.monotonic()
+        if is_idle and request.fleet not in (None, self._fingerprint):
+            self._stop.set()
+        async with self._changing:
+            await self._provide(request)
+            self._leases[writer] = request
+        while not (self._stop.is_set() or reader.at_eof()):
+            failure = self._find_failure(request, began)
+            if failure or await self._is_ready(fleet, request):
+                return LeaseGrant(
+                    self._processes.components,
+                    failure,
+                    self._processes.changed_parts(request),
+                    0 if failure else self._allowed_linger(request),
+                    max(0, self._lingers_until - began) if is_idle else None,
+                )
+            await asyncio.sleep(_POLL_SECONDS)
+        return None
+
+    async def _provide(self, request: LeaseRequest) -> None:
+        """Start the missing components. Outdated processes are replaced, unless another job may need them."""
+        others = [other for other in self._leases.values() if other is not None]
+        if not (self._stop.is_set() or self._detached or any(other.has_roles for other in others)):
+            await self._processes.remove(
+                lambda one: bool(changed_parts(one.fingerprints, request.fingerprints)), self._hurry
+            )
+        if not self._stop.is_set():
+            needed = [name for one in (request, *others) for name in one.components]
+            self._processes.start_missing(needed, request)
+
+    def _find_failure(self, request: LeaseRequest, began: float) -> tuple[str, str] | None:
+        for child in self._processes.children_of(request.components):
+            if child.state is State.CRASH_LOOP:
+                return f"{child.service.name} {child.said}", f"See {child.service.log}"
+            if child.status and child.status.problems and time.monotonic() - began > _RECOVER_SECONDS:
+                return "; ".join(child.status.problems), f"See {child.service.log}"
+        return None
+
+    async def _is_ready(self, fleet: Fleet, request: LeaseRequest) -> bool:
+        children = self._processes.children_of(request.components)
+        return (
+            self._has_topics.is_set()
+            and self._processes.components.issuperset(request.components)
+            and all(child.status is not None for child in children)
+            and (not children or await is_projected(fleet))
+        )
+
+    def _allowed_linger(self, request: LeaseRequest) -> float:
+        if self._connection.embedded:
+            # The next command should try for a real broker. But only this one has a detached job's result.
+            return request.linger_seconds if request.job_id else 0
+        # Idle workers on a broker that others use, too, would take their tasks.
+        is_ours_alone = not self._settings.kafka and service_paths(self._settings).has_local_logs
+        return request.linger_seconds if is_ours_alone else 0
+
+    def _linger(self, seconds: float) -> None:
+        self._lingers_until = max(self._lingers_until, time.monotonic() + seconds)
+
     def _detach(self, fleet: Fleet, request: LeaseRequest) -> None:
         def release(following: "asyncio.Task[None]") -> None:
             self._detached.remove(following)
-            self._stop_if_unused()
+            self._linger(self._allowed_linger(request))
 
         following = asyncio.create_task(
-            self._follow_job(fleet, request.job_id, _decoded(request), self._stop)
+            self._follow_job(fleet, request.job_id, request.variables, self._stop)
         )
         self._detached.add(following)
         following.add_done_callback(release)
 
-    def _stop_if_unused(self) -> bool:
-        if is_unused := not (self._leases or self._detached):
-            self._stop.set()
-        return is_unused
+    @property
+    def _is_unused(self) -> bool:
+        return not (self._leases or self._detached)
 
-    def _start_missing(self, request: LeaseRequest) -> list[Child]:
-        """Return the processes of the requested components. Workers never share one with the folds."""
-        missing = [name for name in dict.fromkeys(request.components) if name not in self._children]
-        self._start("core", 1, [name for name in missing if name in FOLDS], request)
-        self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
-        return [self._children[name] for name in request.components]
+    async def _rest_if_unused(self, fleet: Fleet) -> None:
+        """Without leases, stop or linger. In both cases, nothing works on a job afterwards."""
+        async with self._changing:
+            if self._stop.is_set() or not self._is_unused:
+                return
+            running = self._processes.running
+            is_broken = any(one.child.state is State.CRASH_LOOP for one in running)
+            if is_broken or time.monotonic() >= self._lingers_until:
+                self._stop.set()
+            elif any(one.advances_jobs for one in running) and await self._may_have_open_job(fleet):
+                await self._processes.remove(lambda one: one.advances_jobs, self._hurry)
 
-    def _start(self, name: str, stage: int, components: Sequence[str], request: LeaseRequest) -> None:
-        if components:
-            number = sum(child.service.stage == stage for child in self._supervisor.children)
-            service = local_service(self._settings.data.resolve(), name, ("host", *components), stage, number)
-            environment = child_environment(self._settings, self._connection, _decoded(request))
-            child = self._supervisor.add(service, environment)
-            self._children |= dict.fromkeys(components, child)
-
-    async def _try_grant(self, fleet: Fleet, children: Sequence[Child], began: float) -> LeaseGrant | None:
-        """Return the answer to a request for these processes; None while they start."""
-        running = frozenset(self._children)
-        for child in children:
-            if child.state is State.CRASH_LOOP:
-                return LeaseGrant(running, (f"{child.service.name} {child.said}", f"See {child.service.log}"))
-            if child.status and child.status.problems and time.monotonic() - began > _RECOVER_SECONDS:
-                return LeaseGrant(running, ("; ".join(child.status.problems), f"See {child.service.log}"))
-        is_up = self._has_topics.is_set() and all(child.status is not None for child in children)
-        return LeaseGrant(running) if is_up and (not children or await is_projected(fleet)) else None
-
-
-def _decoded(request: LeaseRequest) -> dict[str, str]:
-    return {os.fsdecode(key): os.fsdecode(value) for key, value in request.environment.items()}
+    async def _may_have_open_job(self, fleet: Fleet) -> bool:
+        no_fields = dict.fromkeys(range(fleet.topics.partitions), ())
+        try:
+            async with asyncio.timeout(_LIST_SECONDS):
+                offsets = [one.offset for one in (await fleet.store(JOBS).load_all(no_fields)).values()]
+                if offsets == self._all_ended_at:  # a long history takes long to list
+                    return False
+                if not all(job.ended for job in await fleet.jobs().jobs()):
+                    return True
+        except (Unavailable, RedisError, TimeoutError):
+            return True
+        self._all_ended_at = offsets
+        return False

@@ -4,26 +4,34 @@ Its broker and Redis can't carry that news, so a file in its directory does. A f
 file: each command looks at the disks itself.
 """
 
+import asyncio
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
+from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, read_connection
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
-from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.disk_space import find_full_disk
 
 OUTAGES_FILE = "outages.json"
 """Holds the cause of the outage of each supervised service; an empty one while the service runs."""
 KAFKA, REDIS = "Kafka", "Redis"
 LOOK_SECONDS = 0.5
+TRIES = 10
+"""The failed reads in a row that need no reported outage: the fleet takes a moment to notice one."""
 _DISK = "disk"
 _FILE_BYTES = 4_096
 """The file keeps its size, so that most file systems can overwrite it when they are full."""
 _MAX_CAUSE_BYTES = 1_000
+
+T = TypeVar("T")
 
 
 @contextmanager
@@ -112,3 +120,28 @@ class OutageNotes:
         finally:
             stop.set()
             thread.join()
+
+
+def printing_outages(settings: Settings, say: Callable[[str], None]) -> AbstractContextManager[None]:
+    """Print the outages of a local fleet while the context is open."""
+    if not uses_local_fleet(settings):
+        return nullcontext()
+    return OutageNotes(settings.data, settings.written_folders, say).printing()
+
+
+async def read_patiently(read: Callable[[], Awaitable[T]]) -> T:
+    """Read from Redis. On a fleet that supervises it, wait until it is back and its contents are rebuilt.
+
+    Raises:
+        RedisError, Unavailable: on any other fleet, or if no outage explains the error.
+    """
+    tries = 0
+    while True:
+        try:
+            return await read()
+        except (RedisError, Unavailable):
+            settings = load_settings()
+            tries = 0 if is_disturbed(settings) else tries + 1
+            if REDIS not in outages_of(settings) or tries >= TRIES:
+                raise
+        await asyncio.sleep(LOOK_SECONDS)

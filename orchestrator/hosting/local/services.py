@@ -233,7 +233,9 @@ class LocalKafka:
 
     def stop(self) -> None:
         """Shut down in order."""
-        if self._daemon.stop(_STOP_SECONDS) and self._written.exists():
+        if not self._server.exists():  # its directory was removed, and the next broker may create it again
+            self.kill()
+        elif self._daemon.stop(_STOP_SECONDS) and self._written.exists():
             # A name of our own, then one rename: a broker that is just starting reads it whole.
             partial = self._archive.with_name(f".{uuid.uuid4().hex}")
             shutil.move(self._written, partial)

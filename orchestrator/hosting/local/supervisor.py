@@ -39,6 +39,8 @@ class Service:
     """The file to which the output of the process is appended."""
     stage: int = 0
     """Lower stages drain first."""
+    directory: Path | None = None
+    """The working directory of the process. If it is None, or was removed, the supervisor's is used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +116,7 @@ class Supervisor:
         self._patience = patience or Patience()
         self._changed = changed
         self._keepers: dict[str, asyncio.Task[None]] = {}
-        self._keeper_ended, self._state_changed = asyncio.Event(), asyncio.Event()
+        self._keeper_failed, self._state_changed = asyncio.Event(), asyncio.Event()
 
     def add(self, service: Service, environment: Mapping[str, str]) -> Child:
         """Start one more service, with an environment of its own. Call it before the drain."""
@@ -123,25 +125,33 @@ class Supervisor:
         self._start_keeper(child, environment)
         return child
 
+    async def remove(self, children: Sequence[Child], hurry: asyncio.Event) -> None:
+        """Drain some services, while the others go on."""
+        await self._drain_by_stage(children, hurry)
+        for child in children:
+            self.children = tuple(other for other in self.children if other is not child)
+            del self._keepers[child.service.name]
+
     def _start_keeper(self, child: Child, environment: Mapping[str, str]) -> None:
         if child.service.name not in self._keepers:
             keeper = self._keepers[child.service.name] = asyncio.create_task(self._keep(child, environment))
-            keeper.add_done_callback(lambda _: self._keeper_ended.set())
+            keeper.add_done_callback(lambda _: self._note_keeper_end(child))
+
+    def _note_keeper_end(self, child: Child) -> None:
+        # A keeper that ends before it was told to has failed itself, not its process.
+        if not child.draining.is_set():
+            self._keeper_failed.set()
 
     async def run(self, stop: asyncio.Event, hurry: asyncio.Event) -> None:
         """Start everything, keep it running until `stop`, then drain; `hurry` cuts the drain short."""
         for child in self.children:
             self._start_keeper(child, self._environment)
-        keepers, failing = self._keepers, asyncio.create_task(self._keeper_ended.wait())
+        keepers, failing = self._keepers, asyncio.create_task(self._keeper_failed.wait())
         prober = asyncio.create_task(self._probe_all())
         stopping = asyncio.create_task(stop.wait())
         try:
-            # A keeper that ends before it was told to has failed itself, not its process.
             await asyncio.wait([stopping, prober, failing], return_when=asyncio.FIRST_COMPLETED)
-            for stage in sorted({child.service.stage for child in self.children}):
-                await self._drain(
-                    [child for child in self.children if child.service.stage == stage], keepers, hurry
-                )
+            await self._drain_by_stage(self.children, hurry)
         finally:
             for task in (stopping, failing, prober, *keepers.values()):
                 task.cancel()
@@ -187,6 +197,7 @@ class Supervisor:
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
                 env=environment,
+                cwd=service.directory if service.directory and service.directory.is_dir() else None,
             )
         child.pid, child.hangs_since = process.pid, None
         if child.draining.is_set():
@@ -203,16 +214,18 @@ class Supervisor:
         pauses = self._patience.shortest, self._patience.longest
         await sleep_unless(child.draining, pause_after(child.ends_in_a_row, pauses))
 
-    async def _drain(
-        self, children: Sequence[Child], keepers: Mapping[str, asyncio.Task[None]], hurry: asyncio.Event
-    ) -> None:
+    async def _drain_by_stage(self, children: Sequence[Child], hurry: asyncio.Event) -> None:
+        for stage in sorted({child.service.stage for child in children}):
+            await self._drain([child for child in children if child.service.stage == stage], hurry)
+
+    async def _drain(self, children: Sequence[Child], hurry: asyncio.Event) -> None:
         """SIGTERM to all of a stage, SIGKILL to those that take too long."""
         for child in children:
             if child.state is not State.STOPPED:
                 self._become(child, State.DRAINING)
             child.draining.set()
             self._signal(child, signal.SIGTERM)
-        ends = {keepers[child.service.name] for child in children}
+        ends = {self._keepers[c.service.name] for c in children if c.service.name in self._keepers}
         deadline = time.monotonic() + self._patience.drain
         hurried = asyncio.create_task(hurry.wait())
         while not hurry.is_set() and ends and time.monotonic() < deadline:

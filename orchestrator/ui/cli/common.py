@@ -7,7 +7,7 @@ import asyncio
 import os
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Annotated, Any, TypeVar
@@ -24,8 +24,8 @@ from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.leases import has_history, lease
-from codeconvoy.orchestrator.hosting.local.outages import OutageNotes, uses_local_fleet
-from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
+from codeconvoy.orchestrator.hosting.local.outages import printing_outages
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 
@@ -101,26 +101,40 @@ def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:
     return check
 
 
+def is_attended() -> bool:
+    """Whether a person has typed this command. Some CI systems provide a terminal, too."""
+    return all(map(os.isatty, (0, 1, 2))) and not os.environ.get("CI")
+
+
 @contextmanager
-def stored_fleet(*, writes: bool = False) -> Iterator[None]:
+def stored_fleet(*, writes: bool = False, may_linger: bool = True) -> Iterator[None]:
     """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
 
     Args:
         writes: the command needs jobs to advance and branches to be published.
+        may_linger: at a terminal, the fleet stays for the next command.
     """
     settings = load_settings()
-    components = (*FOLDS, *SERVICE_ROLES) if writes else ("projector", "detector")
-    with lease(settings, components, print_note) if has_history(settings) else nullcontext():
+    components = (*FOLDS, *SERVICE_ROLES) if writes else READERS
+    lingers = may_linger and is_attended()
+    with lease(settings, components, print_note, lingers=lingers) if has_history(settings) else nullcontext():
         yield
 
 
-def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False, writes: bool = False) -> T:
+def with_fleet(
+    work: Callable[[Fleet], Awaitable[T]],
+    *,
+    prepares: bool = False,
+    writes: bool = False,
+    may_linger: bool = True,
+) -> T:
     """Connect to the configured fleet, run `work`, and close the connection.
 
     Args:
         work: what to do.
         prepares: the caller provides fleet and topics itself, as one that submits a job does.
         writes: as for `stored_fleet`.
+        may_linger: as for `stored_fleet`.
 
     Raises:
         ConvoyError: whatever the work raises, BadInput where the topics have another partition count than
@@ -136,18 +150,14 @@ def with_fleet(work: Callable[[Fleet], Awaitable[T]], *, prepares: bool = False,
             found.append(await work(fleet))
 
     try:
-        with nullcontext() if prepares else stored_fleet(writes=writes), _printing_outages():
+        with (
+            nullcontext() if prepares else stored_fleet(writes=writes, may_linger=may_linger),
+            printing_outages(load_settings(), print_note),
+        ):
             asyncio.run(run())
     except RedisError as error:
         raise redis_unavailable(error) from error
     return found[0]
-
-
-def _printing_outages() -> AbstractContextManager[None]:
-    """Print the outages of a local fleet while the context is open."""
-    if not uses_local_fleet(settings := load_settings()):
-        return nullcontext()
-    return OutageNotes(settings.data, settings.written_folders, print_note).printing()
 
 
 async def _check_partitions(fleet: Fleet) -> None:

@@ -11,8 +11,8 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.hosting.local.outages import read_patiently
 from codeconvoy.orchestrator.ui.cli.common import stderr
-from codeconvoy.orchestrator.ui.cli.outages import read_patiently
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus

@@ -1,29 +1,34 @@
 """Submits a job from a terminal, on a fleet that is started for it if none is running."""
 
-import asyncio
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 
 import typer
 from msgspec.structs import replace
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.project.terminal import is_interactive
-from codeconvoy.orchestrator.actions.submit import Preview, preview, submit, workspace_of
-from codeconvoy.orchestrator.fleet.connection import check_partitions, credentials_of, roles_of
+from codeconvoy.orchestrator.actions.submit import Preview, preview, workspace_of
+from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.presence import presence_of, running_workers
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, start_job, submit_job
 from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
-from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.ui.cli.boards import board_of_run
-from codeconvoy.orchestrator.ui.cli.common import Output, print_json, stderr, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    is_attended,
+    print_json,
+    print_note,
+    stderr,
+    stdout,
+    with_fleet,
+)
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
-from codeconvoy.orchestrator.ui.cli.outages import read_patiently
-from codeconvoy.orchestrator.ui.cli.own_fleet import detach, running_fleet
+from codeconvoy.orchestrator.ui.cli.own_fleet import running_fleet
 from codeconvoy.orchestrator.ui.cli.watching import exit_with, show_to_end
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.preflight import needs_confirmation
@@ -39,7 +44,7 @@ def run_spec(spec: JobSpec, output: Output) -> JobState:
     looked = checked_preview(spec, runs_here=is_starting)
 
     async def begin(fleet: Fleet) -> str:
-        job_id = await _submit(fleet, looked, is_starting=is_starting)
+        job_id = await submit_job(fleet, looked, print_note, is_starting=is_starting)
         if output is Output.TEXT:
             _show_submitted(stderr(), looked, job_id, await workspace_of(fleet, looked, job_id))
         return job_id
@@ -84,16 +89,9 @@ def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output:
 def submit_detached(spec: JobSpec, output: Output) -> None:
     """Submit a job to a fleet that runs until its end, and print its id."""
     settings = load_settings()
-    is_starting = not has_standing_fleet(settings)
-    looked = checked_preview(spec, runs_here=is_starting)
-
-    async def work(fleet: Fleet) -> tuple[str, str]:
-        job_id = await _submit(fleet, looked, is_starting=is_starting)
-        await asyncio.to_thread(detach, settings, job_id)
-        return job_id, await workspace_of(fleet, looked, job_id)
-
-    with running_fleet(settings, roles_asked(looked.spec), looked.spec.parallel):
-        job_id, workspace = with_fleet(work, prepares=True)
+    looked = checked_preview(spec, runs_here=not has_standing_fleet(settings))
+    started = start_job(settings, looked, print_note, lingers=is_attended())
+    job_id, workspace = started.job_id, started.workspace
     if output is Output.JSON:
         name = workspace or looked.spec.workspace
         if not workspace:
@@ -108,7 +106,7 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
         )
     else:
         _show_submitted(stderr(), looked, job_id, workspace)
-        if is_starting:
+        if started.fleet is not FleetKind.STANDING:
             stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)
 
@@ -137,14 +135,6 @@ def checked_preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
     return looked
 
 
-async def _submit(fleet: Fleet, looked: Preview, *, is_starting: bool = False) -> str:
-    await prepare_topics(fleet, [SUBMITTER])
-    await check_partitions(fleet.bus, fleet.topics)
-    async for line in server_lines(fleet, looked.spec, is_own_fleet=is_starting):
-        stderr().print(line, soft_wrap=True)
-    return await submit(fleet, looked.submitted, is_starting=is_starting)
-
-
 def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: str) -> None:
     planned = counted(len(looked.tasks), "task") if looked.tasks else f"planned by {looked.spec.planner}"
     files = f"{counted(len(looked.files), 'file')}, " if looked.files else ""
@@ -153,20 +143,3 @@ def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: s
         console.print(f"  agents, prepare and the check start in {plain(looked.spec.directory)}/")
     for skip in looked.skipped:
         console.print(f"  skipped {plain(skip.path)}: {plain(skip.reason)}")
-
-
-async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = False) -> AsyncIterator[str]:
-    """Yield a line for each role of a job that calls a model, and for each price that has to be assumed.
-
-    On a fleet on demand, a worker that is still starting has this command's environment. One that is running
-    may have that of another terminal.
-    """
-    roles = [name for name in roles_asked(spec) if name in fleet.roles]
-    running = await read_patiently(lambda: running_workers(fleet, roles))
-    for name in roles:
-        presence = running.get(name) or presence_of(fleet.roles[name])
-        if presence.servers:
-            source = "" if is_own_fleet or name in running else " (by the settings here; no worker runs yet)"
-            yield plain(f"Role {name} calls {', then '.join(presence.servers)}{source}")
-        for assumption in presence.assumptions if spec.budget.usd else ():
-            yield plain(f"Note: {assumption}. Set the options price_in and price_out of role {name}")

@@ -13,12 +13,11 @@ from rich.live import Live
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet
-from codeconvoy.orchestrator.hosting.local.outages import is_disturbed
-from codeconvoy.orchestrator.ui.cli.common import Output, print_json, stderr, stdout, with_fleet
+from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
+from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, read_patiently
+from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stderr, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
-from codeconvoy.orchestrator.ui.cli.outages import read_patiently
 from codeconvoy.orchestrator.ui.cli.terminal.events import changes, edits, gate_events
 from codeconvoy.orchestrator.ui.cli.terminal.progress import progress
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
@@ -150,7 +149,7 @@ async def follow(
 
 def watch_job(job: str | None, output: Output) -> None:
     """Show a job until it has ended. Exit with 1 unless it succeeds."""
-    was_down = not has_fleet(load_settings())
+    was_down = not has_working_fleet(load_settings(), print_note)
 
     async def work(fleet: Fleet) -> JobState:
         projection = fleet.jobs()

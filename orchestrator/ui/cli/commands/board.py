@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.fleet.logs import kafka_client, log_to_stderr
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.leases import has_fleet, lease
-from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.ui.board.address import (
@@ -87,7 +87,7 @@ def board(
                 settings, provide_workers, host=host, port=port, allowed_hosts=names, is_read_only=read_only
             )
         )
-        components = ("projector", "detector") if read_only else (*FOLDS, *SERVICE_ROLES)
+        components = READERS if read_only else (*FOLDS, *SERVICE_ROLES)
         if stack.enter_context(lease(settings, components, print_note)) is not None:
             print_note(
                 "The fleet stops with this board. `convoy retry` continues a job that is cut off by that."

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.hosting.local.disk_use import (
     parts_of,
     remove_logs,
 )
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet, has_history
+from codeconvoy.orchestrator.hosting.local.leases import has_fleet, has_history, stop_lingering
 from codeconvoy.orchestrator.hosting.local.local_fleet import only_here
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -81,6 +81,7 @@ def clean(
 
 def _remove(settings: Settings, *, history: bool, is_confirmed: bool) -> None:
     data, cache = settings.data, settings.cache
+    stop_lingering(settings, print_note)
     if history:
         _check_history(settings)
     jobs = _read_jobs(settings)
@@ -110,7 +111,7 @@ def _read_jobs(settings: Settings) -> Sequence[JobState] | None:
     if not (has_fleet(settings) or has_history(settings)):
         return ()
     try:
-        return with_fleet(lambda fleet: fleet.jobs().jobs())
+        return with_fleet(lambda fleet: fleet.jobs().jobs(), may_linger=False)
     except (ConvoyError, OSError) as error:
         print_note(f"Warning: the open jobs are unknown, since the fleet can't list them: {error}")
         return None

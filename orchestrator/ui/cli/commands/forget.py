@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up, locked_data
 from codeconvoy.orchestrator.hosting.local.disk_use import cached_entries, clean_cache, needs_of, remove_logs
-from codeconvoy.orchestrator.hosting.local.leases import has_history, lease
+from codeconvoy.orchestrator.hosting.local.leases import has_history, lease, stop_lingering
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -75,8 +75,9 @@ def forget(
     ```
     """
     settings = load_settings()
+    stop_lingering(settings, print_note)  # its processes hold states in memory
     is_local = not settings.kafka and has_history(settings)
-    known = with_fleet(lambda fleet: look(fleet, workspace))
+    known = with_fleet(lambda fleet: look(fleet, workspace), may_linger=False)
     check_still(known)
     if topics:
         check_alone(known, is_local=is_local)
@@ -92,7 +93,8 @@ def forget(
             erased = with_fleet(partial(_erase_all, settings=settings), prepares=True)
         left = [*_erase_files(settings), "branches in git, backups, and files on other machines"]
     else:
-        erased, left = with_fleet(lambda fleet: _erase(fleet, known)), _left(known, is_local=is_local)
+        erased = with_fleet(lambda fleet: _erase(fleet, known), may_linger=False)
+        left = _left(known, is_local=is_local)
     if output is Output.JSON:
         print_json({"workspace": workspace, "erased": erased, "left": left})
         return

@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.fleet.old_format import migrated_prefixes, remember
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import PREFIX_PATTERN, Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
+from codeconvoy.orchestrator.hosting.local.leases import stop_lingering
 from codeconvoy.orchestrator.hosting.local.local_fleet import bring_up, only_here, settings_at
 from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout
@@ -54,6 +55,7 @@ def migrate(
     if new == old or not re.fullmatch(PREFIX_PATTERN, new):
         remedy = "Name another one than the old, of up to 100 letters, digits, dots and dashes"
         raise BadInput("--to", f"{new!r} can't be the new prefix", remedy)
+    stop_lingering(settings, _report)
     with terminating(), ExitStack() as stack:
         if read_connection(settings.data) is None:
             stack.enter_context(only_here(settings.data))

@@ -37,7 +37,7 @@ def run(
     Each goal gets a coding agent of its own. All work on the repository of this directory at
     the same time, and the result is one branch.
 
-    Without `convoy up`, a fleet is started, and stops after its last job. Ctrl-C then publishes what has
+    Without `convoy up`, a fleet is started, and stops when it is idle. Ctrl-C then publishes what has
     landed, and `convoy retry` continues.
     `convoy init` saves the options for goals in convoy.toml.
 
@@ -65,7 +65,7 @@ def submit_job(
 ) -> None:
     """Submit a job, and print its id.
 
-    Without `convoy up`, a fleet is started, and stops after its last job.
+    Without `convoy up`, a fleet is started, and stops when it is idle.
 
     ```sh
     convoy submit job.yaml --dry-run

@@ -12,12 +12,14 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, fleet_process, is_up
+from codeconvoy.orchestrator.hosting.local.job_fleet import jobs_of_roles
 from codeconvoy.orchestrator.hosting.local.leases import (
     STOP_SECONDS,
     has_fleet,
     has_history,
     is_on_demand,
     join,
+    linger_left,
 )
 from codeconvoy.orchestrator.ui.board.address import announced_link
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -30,7 +32,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.notifications import notifications_of
-from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, jobs_of_roles, open_job_lines
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
 from codeconvoy.orchestrator.ui.cli.terminal.progress import status_line
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.job_view import JobView
@@ -47,6 +49,7 @@ _KINDS = {
     "external": "the one of CONVOY_KAFKA and CONVOY_REDIS; `convoy doctor` checks it",
     "stopped": "not running",
 }
+_LINGERING = "on demand, and idle; it stops in {left}, or on `convoy down`"
 
 
 def status(output: OutputOption = Output.TEXT) -> None:
@@ -58,23 +61,24 @@ def status(output: OutputOption = Output.TEXT) -> None:
     ```
     """
     settings = load_settings()
-    kind = _kind_of(settings)
+    left, kind = linger_left(settings, print_note), _kind_of(settings)
     process = fleet_process(settings.data) if kind in ("on_demand", "standing") else None
     link = announced_link(settings.data)
     if output is Output.TEXT:  # before the jobs, which a fleet in trouble can't list
-        _print_row("fleet", _KINDS[kind])
+        _print_row("fleet", _KINDS[kind] if left is None else _LINGERING.format(left=duration(left)))
         if process is not None:
             _print_row("process", f"{process.pid}, up for {duration(time.time() - process.create_time())}")
             _print_row("logs", str(settings.data / LOGS))
         if link is not None:
             _print_row("board", link.to())
     has_jobs = has_fleet(settings) or has_history(settings)
-    jobs = with_fleet(_read_jobs) if has_jobs else ()
+    jobs = with_fleet(_read_jobs, may_linger=False) if has_jobs else ()
     shown = [job for job in jobs if not job.ended] + [job for job in jobs if job.ended][:ENDED_SHOWN]
     if output is Output.JSON:
         print_json(
             {
                 "fleet": kind,
+                "stops_in_seconds": left,
                 "pid": process and process.pid,
                 "board": link and link.to(),
                 "jobs": [job_json(JobView(job), now_ms()) for job in shown],
@@ -83,7 +87,9 @@ def status(output: OutputOption = Output.TEXT) -> None:
         return
     continued = {job.spec.retry.job for job in jobs if job.spec}
     for job in shown:
-        for number, line in enumerate(job_lines(job, continued, is_served=kind != "stopped")):
+        for number, line in enumerate(
+            job_lines(job, continued, is_served=kind != "stopped" and left is None)
+        ):
             _print_row("" if number else job.job_id[:SHORT_ID], line)
     if not shown:
         _print_row("jobs", "none")

@@ -8,7 +8,7 @@ import typer
 from codeconvoy.orchestrator.actions.tell import tell
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet
+from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.cli.arguments import TaskArgument
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -67,7 +67,7 @@ def _send(task: str, text: str, budget: float | None, output: Output, *, is_answ
     if text == "-":
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
-    was_down = not has_fleet(load_settings())
+    was_down = not has_working_fleet(load_settings(), print_note)
     with stored_fleet(writes=True):
         told = with_fleet(lambda fleet: tell(fleet, task, text, is_answer=is_answer, usd=budget), writes=True)
         job, task_id = told.job, told.task.task_id

@@ -13,12 +13,13 @@ from codeconvoy.orchestrator.actions.rescue import Rescued, rescue
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.hosting.local.leases import has_fleet
+from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, TaskArgument
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
     print_json,
+    print_note,
     print_table,
     stderr,
     stdout,
@@ -150,7 +151,7 @@ def show(
 
 
 def _follow(task: str, output: Output) -> None:
-    was_down = not has_fleet(load_settings())
+    was_down = not has_working_fleet(load_settings(), print_note)
 
     async def work(fleet: Fleet) -> None:
         job, state = await find_task(fleet.jobs(), task)

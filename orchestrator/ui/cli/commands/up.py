@@ -26,6 +26,8 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import Settings, find_data, load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.disk_use import housekeeping
+from codeconvoy.orchestrator.hosting.local.job_fleet import resumed_jobs
+from codeconvoy.orchestrator.hosting.local.leases import stop_lingering
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
     bring_up,
     child_environment,
@@ -49,7 +51,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.boards import standing_board
 from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.notifications import follow_all, follow_detached
-from codeconvoy.orchestrator.ui.cli.own_fleet import open_job_lines, resumed_jobs
+from codeconvoy.orchestrator.ui.cli.own_fleet import open_job_lines
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.disk_space import ignoring_full_disk
 
@@ -119,6 +121,7 @@ def up(
     credentials = credentials_of(settings, known, os.environ)
     started, left, unchecked = asyncio.run(choose_roles(known, credentials, roles))
     console = stdout()
+    stop_lingering(settings, print_note)
     with terminating(), ExitStack() as stack:
         stack.enter_context(only_here(settings.data))
         stack.enter_context(housekeeping(settings.data, settings.cache))

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from contextlib import nullcontext
 from pathlib import Path
 from typing import cast
 
@@ -10,6 +9,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.submit import preview, submit
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, StartedJob
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.ui.cli import running
 from codeconvoy.orchestrator.ui.cli.commands.run import submit_job
@@ -189,8 +189,7 @@ def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, c
     file = place / "job.yaml"
     file.write_text(f"repository: repo\ngoal: tidy\nfiles: [a.py]\n{EDITS}")
     monkeypatch.setattr(running, "has_standing_fleet", lambda settings: True)
-    monkeypatch.setattr(running, "running_fleet", lambda *_: nullcontext())
-    monkeypatch.setattr(running, "with_fleet", lambda work, **how: ("id", chosen))
+    monkeypatch.setattr(running, "start_job", lambda *_, **how: StartedJob("id", chosen, FleetKind.STANDING))
     submit_job(file, output=Output.JSON)
     printed = json.loads(capsys.readouterr().out)
     assert printed["workspace"].startswith(chosen or "repo-head-")

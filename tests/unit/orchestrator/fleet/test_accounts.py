@@ -11,7 +11,7 @@ import pytest
 from codeconvoy.orchestrator.fleet.connection import credentials_of, redactor_of, roles_of
 from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.ui.cli.running import server_lines
+from codeconvoy.orchestrator.hosting.local.job_fleet import server_lines
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
 from codeconvoy.workers.agents.coding import configured_accounts

@@ -36,7 +36,7 @@ def clean(tmp_path, monkeypatch):
     monkeypatch.setenv("CONVOY_CACHE", str(tmp_path / "cache"))
 
     def run(jobs, **options):
-        def with_fleet(work):
+        def with_fleet(work, **how):
             if jobs is None:
                 raise Unavailable("Kafka", "the disk is full", "Make room")
             return jobs

@@ -14,10 +14,11 @@ from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import leases
+from codeconvoy.orchestrator.hosting.local.job_fleet import resumed_jobs
 from codeconvoy.orchestrator.job_file.loading import spec_of_goals
 from codeconvoy.orchestrator.ui.cli import interrupts
 from codeconvoy.orchestrator.ui.cli.interrupts import attend, interruptible
-from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, resumed_jobs, running_fleet
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, running_fleet
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus

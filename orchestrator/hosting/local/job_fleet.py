@@ -1,0 +1,223 @@
+"""Provides a fleet for a job, and submits the job to it: the standing fleet, or one on demand with its roles.
+
+Every front end starts jobs through this module, and passes a function `say` that shows notes to its user.
+"""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.actions.submit import Preview, submit, workspace_of
+from codeconvoy.orchestrator.fleet.connection import (
+    check_partitions,
+    connect,
+    credentials_of,
+    find_connection,
+    roles_of,
+)
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import presence_of, running_workers
+from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.fingerprints import PATH, ROLE, SIZE, VERSION
+from codeconvoy.orchestrator.hosting.local.leases import Say, has_history, has_standing_fleet, lease
+from codeconvoy.orchestrator.hosting.local.outages import printing_outages, read_patiently
+from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
+from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
+from codeconvoy.schemas.job_spec import JobSpec
+
+MOCK_WARNING = (
+    "Warning: this job runs on a mock broker, which forgets everything when it stops. "
+    "Only the branch will remain: `convoy why` and `convoy retry` will not work afterwards."
+)
+
+
+class FleetKind(Enum):
+    """The kinds of fleet that a job may get."""
+
+    STANDING = auto()
+    ON_DEMAND = auto()
+    MOCK = auto()
+    """On demand, with a broker that forgets everything."""
+
+
+@dataclass(frozen=True, slots=True)
+class StartedJob:
+    """A job that a fleet has accepted."""
+
+    job_id: str
+    workspace: str
+    """Empty if the fleet has not chosen one yet."""
+    fleet: FleetKind
+
+
+def start_job(settings: Settings, looked: Preview, say: Say, *, lingers: bool = True) -> StartedJob:
+    """Submit a job that goes on without this process. If no fleet runs, one is started.
+
+    This blocks until the job is accepted, so call it in a thread if an event loop runs. The workers get the
+    environment and the working directory of this process.
+
+    Args:
+        settings: those of this process's environment; `data`, `cache` and `roles` may differ from it.
+        looked: the job, from `actions.submit.preview`.
+        say: is called with each note, also from other threads.
+        lingers: a fleet on demand stays for CONVOY_LINGER_SECONDS after the job's end.
+
+    Raises:
+        BadInput: the job is refused, or one of its roles can't run on this machine.
+        Unavailable: the fleet does not start, or does not answer.
+    """
+
+    def detach(job_id: str) -> None:
+        with lease(settings, (), say, job_id, lingers=lingers) as grant:
+            if grant is None and settings.notify:
+                say("Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY")
+
+    async def start(kind: FleetKind) -> StartedJob:
+        async with connect(settings, os.environ) as fleet:
+            job_id = await submit_job(fleet, looked, say, is_starting=kind is not FleetKind.STANDING)
+            await asyncio.to_thread(detach, job_id)
+            return StartedJob(job_id, await workspace_of(fleet, looked, job_id), kind)
+
+    roles, parallel = roles_asked(looked.spec), looked.spec.parallel
+    with (
+        fleet_for_job(settings, roles, parallel, say, lingers=lingers) as kind,
+        printing_outages(settings, say),
+        _redis_errors(),
+    ):
+        return asyncio.run(start(kind))
+
+
+@contextmanager
+def fleet_for_job(
+    settings: Settings, roles: Sequence[str], parallel: int, say: Say, *, lingers: bool = False
+) -> Iterator[FleetKind]:
+    """Use the standing fleet, or else start or join a fleet on demand, and keep it running.
+
+    Workers that are started for the job have room for `parallel` agents.
+
+    Raises:
+        BadInput: a role can't run on this machine.
+        Unavailable: the fleet does not start, or is busy with outdated workers.
+    """
+    if has_standing_fleet(settings):
+        _report_capacity(settings, roles, parallel, say)
+        yield FleetKind.STANDING
+        return
+    _check_roles(settings, roles)
+    with ExitStack() as leases:
+        # Unfinished jobs are reported before a worker could spend money on them.
+        if has_history(settings) or settings.kafka:
+            grant = leases.enter_context(lease(settings, tuple(FOLDS), say, lingers=lingers))
+            if grant is not None and (starting := set(roles) - grant.running):
+                with _redis_errors():
+                    jobs = asyncio.run(_read_jobs(settings))
+                for line in resumed_jobs(jobs, starting):
+                    say(line)
+        sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
+        grant = leases.enter_context(lease(sized, (*FOLDS, *SERVICE_ROLES, *roles), say, lingers=lingers))
+        if grant is None:
+            yield FleetKind.STANDING
+            return
+        check_outdated(grant.outdated, say, is_strict=lingers)
+        _report_capacity(settings, [role for role in roles if SIZE + role in grant.outdated], parallel, say)
+        if is_mock := find_connection(settings).embedded:
+            say(MOCK_WARNING)
+        yield FleetKind.MOCK if is_mock else FleetKind.ON_DEMAND
+
+
+def check_outdated(outdated: Collection[str], say: Say, *, is_strict: bool) -> None:
+    """Report how the workers that another job keeps running differ from those that this one would get.
+
+    Raises:
+        Unavailable: `is_strict` is set, and they have another version, key or role.
+    """
+    grave = sorted(part for part in outdated if part == VERSION or part.startswith(ROLE))
+    if grave and is_strict:
+        reason = f"another job or board is using its workers, which have an earlier {', '.join(grave)}"
+        raise Unavailable("fleet", reason, "Wait for that one's end, or stop it: convoy down")
+    # Tools such as fnm give each terminal a PATH of its own, and both must be able to run jobs.
+    if shown := grave + [PATH] * (PATH in outdated):
+        say(f"Warning: another job is using the fleet's workers, so they keep their {', '.join(shown)}")
+
+
+async def submit_job(fleet: Fleet, looked: Preview, say: Say, *, is_starting: bool = False) -> str:
+    """Name the model servers of a job, submit it, and return its id. Raises as `actions.submit.submit`."""
+    await prepare_topics(fleet, [SUBMITTER])
+    await check_partitions(fleet.bus, fleet.topics)
+    async for line in server_lines(fleet, looked.spec, is_own_fleet=is_starting):
+        say(line)
+    return await submit(fleet, looked.submitted, is_starting=is_starting)
+
+
+async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = False) -> AsyncIterator[str]:
+    """Yield a line for each role of a job that calls a model, and for each price that has to be assumed.
+
+    On a fleet on demand, a worker that is still starting has this command's environment. One that is running
+    may have that of another terminal.
+    """
+    roles = [name for name in roles_asked(spec) if name in fleet.roles]
+    running = await read_patiently(lambda: running_workers(fleet, roles))
+    for name in roles:
+        presence = running.get(name) or presence_of(fleet.roles[name])
+        if presence.servers:
+            source = "" if is_own_fleet or name in running else " (by the settings here; no worker runs yet)"
+            yield f"Role {name} calls {', then '.join(presence.servers)}{source}"
+        for assumption in presence.assumptions if spec.budget.usd else ():
+            yield f"Note: {assumption}. Set the options price_in and price_out of role {name}"
+
+
+def jobs_of_roles(jobs: Iterable[JobState], roles: Collection[str]) -> Iterator[JobState]:
+    """Yield the open jobs that need a worker of one of these roles."""
+    for job in jobs:
+        if not job.ended and job.spec is not None and any(role in roles for role in roles_asked(job.spec)):
+            yield job
+
+
+def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterator[str]:
+    """Yield a message for each unfinished job that workers of the `starting` roles will resume."""
+    for job in jobs_of_roles(jobs, starting):
+        if job.ends_as is None:
+            yield (
+                f"Job {job.job_id} was interrupted. It resumes while this fleet runs, and may cost money.\n"
+                f"Cancel it: convoy cancel {job.job_id}"
+            )
+
+
+async def _read_jobs(settings: Settings) -> Sequence[JobState]:
+    async with connect(settings, os.environ) as fleet:
+        return await fleet.jobs().jobs()
+
+
+@contextmanager
+def _redis_errors() -> Iterator[None]:
+    try:
+        yield
+    except RedisError as error:
+        raise redis_unavailable(error) from error
+
+
+def _report_capacity(settings: Settings, running: Collection[str], parallel: int, say: Say) -> None:
+    """Print a note if the workers of these roles, which run already, may be too small for a job."""
+    slots = sum(role.concurrency for name, role in roles_of(settings).items() if name in running)
+    if 0 < slots < parallel:
+        say(
+            f"Note: running workers keep their size, so they may run only {slots} agents at once. "
+            f"For {parallel}, start them with CONVOY_PARALLEL={parallel}"
+        )
+
+
+def _check_roles(settings: Settings, roles: Sequence[str]) -> None:
+    from codeconvoy.orchestrator.hosting.local.local_fleet import choose_roles  # imports all agents
+
+    if roles:
+        known = roles_of(settings)
+        asyncio.run(choose_roles(known, credentials_of(settings, known, os.environ), ",".join(roles)))

@@ -1,0 +1,78 @@
+"""The processes of a fleet on demand: which one runs each component, and for which request it was started.
+
+Each component runs once. A second worker of a role would take partitions from the first, and so interrupt the
+agents that are at work.
+"""
+
+import asyncio
+import os
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, replace
+from itertools import count
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.connection import Connection
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprints, changed_parts
+from codeconvoy.orchestrator.hosting.local.leases import LeaseRequest
+from codeconvoy.orchestrator.hosting.local.local_fleet import child_environment, local_service
+from codeconvoy.orchestrator.hosting.local.supervisor import Child, Supervisor
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
+
+
+@dataclass(frozen=True, slots=True)
+class LeasedProcess:
+    """A process, and what it was started with."""
+
+    child: Child
+    components: frozenset[str]
+    fingerprints: Fingerprints
+
+    @property
+    def advances_jobs(self) -> bool:
+        """Whether it does more than fold the logs into Redis."""
+        return not self.components <= set(READERS)
+
+
+class LeasedProcesses:
+    """Starts and removes the processes of a fleet on demand."""
+
+    def __init__(self, settings: Settings, connection: Connection, supervisor: Supervisor) -> None:
+        self._settings, self._connection, self._supervisor = settings, connection, supervisor
+        self.running: list[LeasedProcess] = []
+
+    @property
+    def components(self) -> frozenset[str]:
+        """All components that run."""
+        return frozenset(name for process in self.running for name in process.components)
+
+    def children_of(self, components: Collection[str]) -> list[Child]:
+        """Return the processes that run these components."""
+        return [one.child for one in self.running if not one.components.isdisjoint(components)]
+
+    def changed_parts(self, request: LeaseRequest) -> frozenset[str]:
+        """Return the parts in which the processes of a request's components differ from it."""
+        needed = (one for one in self.running if not one.components.isdisjoint(request.components))
+        return frozenset(n for one in needed for n in changed_parts(one.fingerprints, request.fingerprints))
+
+    def start_missing(self, components: Sequence[str], request: LeaseRequest) -> None:
+        """Start components in the environment of a request. Workers never share a process with the folds."""
+        missing = [name for name in dict.fromkeys(components) if name not in self.components]
+        self._start("core", 1, [name for name in missing if name in FOLDS], request)
+        self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
+
+    async def remove(self, is_unwanted: Callable[[LeasedProcess], bool], hurry: asyncio.Event) -> None:
+        """Drain some of the processes."""
+        unwanted = [one.child for one in self.running if is_unwanted(one)]
+        self.running = [one for one in self.running if not is_unwanted(one)]
+        await self._supervisor.remove(unwanted, hurry)
+
+    def _start(self, name: str, stage: int, components: Sequence[str], request: LeaseRequest) -> None:
+        if components:
+            taken = {child.service.name for child in self._supervisor.children}
+            number = next(number for number in count() if f"{name}-{number}" not in taken)
+            service = local_service(self._settings.data.resolve(), name, ("host", *components), stage, number)
+            directory = Path(os.fsdecode(request.directory)) if request.directory else None
+            environment = child_environment(self._settings, self._connection, request.variables)
+            child = self._supervisor.add(replace(service, directory=directory), environment)
+            self.running.append(LeasedProcess(child, frozenset(components), request.fingerprints))

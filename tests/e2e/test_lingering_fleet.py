@@ -1,0 +1,175 @@
+"""A user at a terminal, without `convoy up`. The fleet is judged by its processes, and the jobs by git."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import threading
+from contextlib import suppress
+
+import psutil
+import pytest
+
+from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
+from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from tests.support.fleets import until
+from tests.support.git_repos import git, repository
+from tests.support.services import jar_cache
+from tests.support.waits import WAIT_SECONDS
+
+AGENT = """#!/bin/sh
+exec sh -c "$(sed -n 's/^RUN //p' | head -1)"
+"""
+CLIENT = """
+import sys
+from pathlib import Path
+from codeconvoy.orchestrator.actions.submit import preview
+from codeconvoy.orchestrator.fleet.connection import roles_of
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.local.job_fleet import start_job
+from codeconvoy.orchestrator.job_file.loading import spec_of_goals
+
+settings = load_settings()
+spec = spec_of_goals(Path.cwd(), ["RUN sleep 2; echo 1 > one.txt"], ["script"])
+start_job(settings, preview(spec, roles_of(settings), settings.cache), print)
+assert not [name for name in sys.modules if ".ui." in name]
+"""
+CONVOY = ("-m", "codeconvoy.orchestrator")
+
+
+class User:
+    def __init__(self, home):
+        self.repository, self.shown = repository(home / "shop", {"README": b"Shop\n"}), bytearray()
+        self.data, self.fleets = self.repository / ".convoy", set()
+        (self.data / "kafka" / "logs").mkdir(parents=True)  # so that Docker is not chosen
+        for folder in ("agent", "cache"):
+            (home / folder).mkdir()
+        (agent := home / "agent" / "script").write_text(AGENT)
+        agent.chmod(0o755)
+        (home / "roles.toml").write_text(
+            f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["{agent}"]\n'
+        )
+        jars = kafka_jars(jar_cache())
+        (home / "cache" / jars.name).symlink_to(jars)
+        self.environment = {
+            "HOME": str(home),
+            "LANG": "C.UTF-8",
+            "PATH": os.environ["PATH"],
+            "CONVOY_CACHE": str(home / "cache"),
+            "CONVOY_ROLES": str(home / "roles.toml"),
+            "CONVOY_PARTITIONS": "2",
+            "CONVOY_SANDBOX_VARIABLES": "COLOUR",
+        }
+
+    def type(self, *arguments, **variables):
+        """Start a command on a pseudo-terminal."""
+        outer, inner = os.openpty()
+        shown = self.shown = bytearray()
+
+        def read():
+            with suppress(OSError), open(outer, "rb", buffering=0) as terminal:
+                while part := terminal.read(4096):
+                    shown.extend(part)
+
+        streams = dict.fromkeys(("stdin", "stdout", "stderr"), inner)
+        argv, environment = (sys.executable, *CONVOY, *arguments), self.environment | variables
+        process = subprocess.Popen(argv, cwd=self.repository, env=environment, **streams)
+        os.close(inner)
+        threading.Thread(target=read, daemon=True).start()
+        return process
+
+    def run_goal(self, line, **variables):
+        assert self.type("run", "--agent", "script", f"RUN {line}", **variables).wait(300) == 0, self.shown
+
+    def script(self, *arguments, **variables):
+        """Run Python without a terminal, and return its output."""
+        done = subprocess.run(
+            (sys.executable, *arguments),
+            cwd=self.repository,
+            env=self.environment | variables,
+            capture_output=True,
+            text=True,
+            timeout=300,
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def fleet(self):
+        if process := fleet_process(self.data):
+            self.fleets.add(process)
+        return process
+
+    def processes(self, word):
+        """The fleet's processes with a word on their command line."""
+        found = set()
+        for process in fleet.children(recursive=True) if (fleet := self.fleet()) else ():
+            with suppress(psutil.Error):
+                found |= {process} if word in process.cmdline() else set()
+        return found
+
+    def published(self, path):
+        [branch] = git(self.repository, "for-each-ref", "--format=%(refname)", "refs/heads/convoy").split()
+        return git(self.repository, "show", f"{branch}:{path}").strip()
+
+
+def has_ended(process):
+    with suppress(psutil.NoSuchProcess):
+        return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
+    return True
+
+
+@pytest.fixture
+def user(tmp_path):
+    user = User(tmp_path)
+    yield user
+    user.fleet()
+    for fleet in user.fleets:
+        with suppress(psutil.NoSuchProcess):
+            fleet.terminate()
+        until(lambda fleet=fleet: has_ended(fleet), "the fleet has stopped")
+
+
+def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
+    user.run_goal("echo $COLOUR > first.txt", COLOUR="red")
+    fleet, workers = user.fleet(), user.processes("script")
+    status = json.loads(user.script(*CONVOY, "status", "-o", "json"))
+    assert workers and status["pid"] == fleet.pid and 0 < status["stops_in_seconds"] <= 600
+
+    user.run_goal("echo $COLOUR > second.txt", COLOUR="red")
+    assert user.processes("script") == workers
+    user.run_goal("echo $COLOUR > third.txt", COLOUR="blue")
+    assert [user.published(f"{name}.txt") for name in ("first", "second", "third")] == ["red", "red", "blue"]
+    assert user.fleet() == fleet and all(map(has_ended, workers))
+
+    killed = user.type("run", "--agent", "script", "RUN sleep 54321", COLOUR="blue")
+    [agent] = until(lambda: user.processes("54321"), lambda: repr(user.shown))
+    killed.kill()
+    killed.wait()
+    until(lambda: has_ended(agent) and not user.processes("script"), "the workers have stopped")
+    assert user.type("watch").wait(WAIT_SECONDS) == 3
+    assert user.fleet() == fleet and not user.processes("script")
+
+    # As after an upgrade. Like any script, this one leaves no fleet that it has started.
+    assert "running" in user.script(*CONVOY, "jobs", CONVOY_KAFKA_OPTIONS='{"acks": -1}')
+    assert has_ended(fleet) and user.fleet() is None
+
+
+def test_a_job_outlives_the_program_that_started_it_and_then_the_fleet_stops(user):
+    user.script("-c", CLIENT, CONVOY_LINGER_SECONDS="2")
+    fleet = user.fleet()
+    until(lambda: has_ended(fleet), "the fleet has stopped", 300)
+    assert user.published("one.txt") == "1"
+
+
+def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
+    assert user.type("jobs").wait(300) == 0
+    fleet = user.fleet()
+    assert user.type("clean").wait(300) == 0, user.shown
+    assert has_ended(fleet) and user.fleet() is None
+
+    assert user.type("jobs").wait(300) == 0
+    processes = {user.fleet(), *user.fleet().children(recursive=True)}
+    shutil.rmtree(user.data)
+    until(lambda: all(map(has_ended, processes)), "the fleet has stopped")
+    assert not user.data.exists()

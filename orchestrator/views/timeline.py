@@ -56,6 +56,8 @@ class TaskHistory:
 
     spans: list[PhaseSpan] = field(default_factory=list)
     marks: list[RoundMark] = field(default_factory=list)
+    was_merged: bool = False
+    """One of its changes has landed through a merge with other work."""
     usd: float = 0.0
     """The cost that the task's results have reported. A round without a result reports none."""
 
@@ -106,6 +108,7 @@ class Timeline:
         if fact.changed:
             landed = RoundMark(MarkKind.LANDED, self.job.updated_at, fact.summary, fact.answer.change)
             history.marks.append(landed)
+            history.was_merged |= fact.merged_by is not None
         author_usd = self._reported_usd.get(old.author, 0.0)
         if fact.usage is not None and (usd := round_cost(old, fact.usage, author_usd)) is not None:
             history.usd += usd

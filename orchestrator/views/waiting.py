@@ -75,11 +75,18 @@ class Observations:
     """The roles whose agents report their activity, so that a task without one has not started."""
     absent_roles: Collection[str] = ()
     """The roles that the job waits for, and that have no running worker."""
+    branch: str = ""
+    """The branch of the job's workspace."""
 
     @cached_property
     def places(self) -> Mapping[str, str]:
         """The place of each task in the gate's queue, by task id."""
         return queue_places(self.gate)
+
+    @cached_property
+    def being_checked(self) -> Collection[str]:
+        """The ids of the tasks whose changes the gate is checking now."""
+        return {task_id for run in self.gate.running for task_id in run.tasks} if self.gate else ()
 
 
 NOTHING_OBSERVED = Observations()

@@ -256,8 +256,8 @@ class JobWorld:
     def votes(self, approved: bool = True, *, path: str = "") -> None:
         """Answer the first open review."""
         comments = () if approved else ("it is wrong",)
-        result = Reviewed(approved=approved, lens="l", comments=comments)
-        self.answer(self.one(ReviewWork, path)[0], result=result)
+        task, work = self.one(ReviewWork, path)
+        self.answer(task, result=Reviewed(approved=approved, lens="l", comments=comments, held=work.held))
 
     def runs(self, outcome: str = "passed", path: str = "", cause: str = "") -> None:
         """Answer the run of the tests."""

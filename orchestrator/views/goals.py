@@ -1,0 +1,202 @@
+"""The goals of a job, each with one state and one reason. Reviews, merges and checks are states of a goal.
+
+In a job on files, each file is a goal.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.sentences import describe_step, sentence
+from codeconvoy.orchestrator.views.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import first_line, short_goal
+from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.state import JobState, Stage, TaskStatus, Unit
+from codeconvoy.schemas.job.work_kinds import kind_of
+
+
+class GoalState(StrEnum):
+    """The state of a goal. The order is that of urgency: a short list shows the first ones."""
+
+    NEEDS_YOU = "needs you"
+    FAILED = "failed"
+    SENT_BACK = "sent back"
+    """Its agent works on it again."""
+    WORKING = "working"
+    LANDING = "landing"
+    """Its agent has finished, and the change is being tested, reviewed, merged or checked."""
+    STOPPED = "stopped"
+    """It was cancelled or skipped."""
+    LANDED = "landed"
+    DONE = "done"
+    """It has succeeded without changing a file."""
+    WAITING = "waiting"
+
+    @property
+    def is_open(self) -> bool:
+        """Whether work on the goal is still to come."""
+        return self not in (GoalState.FAILED, GoalState.STOPPED, GoalState.LANDED, GoalState.DONE)
+
+
+@dataclass(frozen=True, slots=True)
+class GoalView:
+    """A goal at one moment. Its texts are one line each, and are not escaped."""
+
+    title: str
+    state: GoalState
+    reason: str
+    """A phrase that includes the state, such as `landed, 2 files` or `sent back: test_tax fails`."""
+    role: str = ""
+    """The role of its first author."""
+    authors: Sequence[TaskView] = ()
+    """The tasks that edit for it; none until the job has created them."""
+    helpers: Sequence[TaskView] = ()
+    """The tasks that review, test or revert the authors' work, oldest first."""
+
+    @property
+    def task_id(self) -> str:
+        """The task that commands such as `convoy tell` take for this goal; empty if there is none yet."""
+        return self.authors[0].state.task.task_id if self.authors else ""
+
+    @property
+    def usd(self) -> float:
+        """The dollars that all its tasks have cost."""
+        return sum(task.usd for task in (*self.authors, *self.helpers))
+
+
+_Standing = tuple[GoalState, str]
+
+_NEEDS_YOU = {
+    WaitCause.ANSWER: "asks you",
+    WaitCause.VOTE: "waits for your decision",
+    WaitCause.RESOLUTION: "has a conflict for you",
+}
+# By the label of a helper's work.
+_HELPING = {
+    "review": "in review by {roles}",
+    "arbitration": "{roles} decides a split vote",
+    "test": "{roles} writes tests",
+    "tests": "being tested",
+    "run": "being tested",
+    "revert": "being taken back",
+}
+
+
+def goals_of(view: JobView) -> list[GoalView]:
+    """Return the goals of a job in their order, also before it has created their tasks."""
+    job = view.job
+    if not job.units:
+        return _announced(job)
+    of_unit: dict[str, list[TaskView]] = {}
+    for task in view.tasks:
+        of_unit.setdefault(task.state.unit, []).append(task)
+    return [_goal(unit, of_unit.get(unit_id, [])) for unit_id, unit in job.units.items()]
+
+
+def _announced(job: JobState) -> list[GoalView]:
+    if job.spec is None:
+        return []
+    state, reason = (GoalState.STOPPED, "not started") if job.ends_as else (GoalState.WAITING, "waiting")
+    if job.planned is not None and job.spec.plan_only:
+        state, reason = GoalState.DONE, "planned"
+    return [
+        GoalView(task.path or first_line(task.goal or job.spec.goal), state, reason, task.role)
+        for task in (job.planned.tasks if job.planned else job.spec.tasks)
+    ]
+
+
+def _goal(unit: Unit, tasks: Sequence[TaskView]) -> GoalView:
+    author_ids = unit.authors or (unit.tester,)
+    authors = [task for task in tasks if task.state.task.task_id in author_ids]
+    helpers = [task for task in tasks if task.state.task.task_id not in author_ids]
+    first = authors[0].state.task if authors else None
+    title = f"Tests for {unit.path}" if unit.is_test else unit.path or first_line(first.goal if first else "")
+    is_open = any(task.state.status.is_open for task in tasks)
+    state, reason = _open_standing(authors, helpers) if is_open else _final_standing(unit, authors)
+    return GoalView(title, state, reason, first.role if first else "", authors, helpers)
+
+
+def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> _Standing:
+    for task in (*authors, *helpers):
+        if task.wait is not None and task.wait.cause in _NEEDS_YOU:
+            return GoalState.NEEDS_YOU, _NEEDS_YOU[task.wait.cause]
+    if helping := [task for task in helpers if task.state.status.is_open]:
+        return GoalState.LANDING, _describe_help(helping)
+    author = next(task for task in authors if task.state.status.is_open)
+    wait, state = author.wait, author.state
+    if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):
+        return _waiting_standing(author, wait)
+    if state.strategy is Strategy.REWORK:
+        return GoalState.SENT_BACK, "sent back: it conflicts with other work"
+    if state.reason:
+        has_failed = any(trouble.reason == state.reason for trouble in state.troubles)
+        return (
+            GoalState.SENT_BACK,
+            f"{'trying again' if has_failed else 'sent back'}: {sentence(state.reason)}",
+        )
+    return GoalState.WORKING, describe_step(author.activity.step if author.activity else "") or "working"
+
+
+def _describe_help(helping: Sequence[TaskView]) -> str:
+    for task in helping:
+        if task.wait is not None and task.wait.cause in (WaitCause.OUTAGE, WaitCause.MODEL):
+            return f"{task.state.task.role} is delayed: {sentence(task.wait.reason)}"
+    roles = ", ".join(dict.fromkeys(task.state.task.role for task in helping))
+    return _HELPING.get(kind_of(helping[0].state.task.work).label, "with {roles}").format(roles=roles)
+
+
+def _waiting_standing(task: TaskView, wait: Wait) -> _Standing:
+    match wait.cause:
+        case WaitCause.GATE:
+            is_checked = task.state.task.task_id in task.observed.being_checked
+            return GoalState.LANDING, "being checked" if is_checked else "waits for the check"
+        case WaitCause.MERGE:
+            return GoalState.LANDING, "being merged" if task.state.merge else "accepted"
+        case WaitCause.REVIEW:
+            return GoalState.LANDING, "in review"
+        case WaitCause.OUTAGE | WaitCause.MODEL:
+            return GoalState.WORKING, f"delayed: {sentence(wait.reason)}"
+        case WaitCause.STOP:
+            return (
+                GoalState.WORKING,
+                "being stopped" if task.state.status is TaskStatus.VOIDED else wait.reason,
+            )
+        case _:
+            return GoalState.WAITING, wait.reason
+
+
+def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
+    unfinished = next((task for task in authors if task.state.status is not TaskStatus.DONE), None)
+    if unit.stage is not Stage.DONE and unfinished is not None:
+        status, reason = unfinished.state.status, sentence(unfinished.state.reason or unfinished.trouble)
+        if status is TaskStatus.FAILED:
+            return GoalState.FAILED, f"failed: {reason}"
+        word = "skipped" if status is TaskStatus.SKIPPED else "stopped"
+        return GoalState.STOPPED, f"{word}: {reason}" if reason else word
+    if unit.stage is Stage.FAILED:
+        return GoalState.FAILED, f"failed: {sentence(unit.reason)}"
+    if unit.stage not in (Stage.DONE, Stage.GENERATE):
+        return GoalState.STOPPED, "stopped before its reviews and tests had ended"
+    if not (changed := {path for task in authors for path in task.state.changed}):
+        answer = next((first_line(task.answer) for task in authors if task.answer), "")
+        return GoalState.DONE, f"answered: {answer}" if answer else "nothing to change"
+    return GoalState.LANDED, f"landed, {_describe_landing(authors, len(changed))}"
+
+
+def _describe_landing(authors: Sequence[TaskView], files: int) -> str:
+    if any(task.state.weakened for task in authors):
+        return "with weakened tests"
+    merged = next((task for task in authors if task.history.was_merged), None)
+    if merged is None or merged.state.task.path:
+        return counted(files, "file") + ", merged" * (merged is not None)
+    own = merged.state
+    earlier = (
+        other
+        for other in merged.job.tasks.values()
+        if other.change < own.change and not set(other.changed).isdisjoint(own.changed)
+    )
+    other = max(earlier, key=lambda one: one.change, default=None)
+    return f"merged with {other.name or short_goal(other.task.goal) if other else 'other work'}"

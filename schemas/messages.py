@@ -47,3 +47,5 @@ class AgentQuestion(msgspec.Struct, frozen=True, kw_only=True):
     number: int
     """Counts the task's questions from 1."""
     text: str
+    preamble: str = ""
+    """The end of what the agent wrote before the question."""

@@ -191,6 +191,8 @@ class Asked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     question: str
     delivered: int = 0
     """The number of the last message of the user that the agent has read."""
+    preamble: str = ""
+    """The text of the agent's message before the question."""
 
 
 Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked

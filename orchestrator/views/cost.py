@@ -1,6 +1,7 @@
 """Describes what a job and its model calls have cost. `schemas/job/cost.py` decides that."""
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.budget import NANO, dollars, of_budget
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.cost import has_ledger
@@ -20,6 +21,21 @@ def budget_line(job: JobState) -> str:
         amount = dollars(held) if held else "more"
         parts.append(f"{amount} held for {counted(len(ledger.open), 'unfinished call')}")
     return ", ".join(parts)
+
+
+def spending(view: JobView) -> str:
+    """Describe what a job has spent so far, such as `$3.76 of $20`; empty if nothing is known."""
+    job = view.job
+    if job.spec is None or not has_ledger(job):
+        return cents(usd) if (usd := view.usd) else ""
+    if not job.spec.budget.usd:
+        return of_budget(job.ledger.spent, job.spec.budget)
+    return f"{cents(job.ledger.spent.usd)} of {dollars(job.spec.budget.usd).removesuffix('.00')}"
+
+
+def cents(usd: float) -> str:
+    """Format money in whole cents, so that amounts line up."""
+    return "<$0.01" if 0 < usd < 0.005 else f"${usd:,.2f}"
 
 
 def cost_of(usage: Usage) -> str:

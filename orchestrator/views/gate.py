@@ -6,20 +6,19 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import GateState, RunningCheck
-from codeconvoy.workers.runtime.projection.protocol import Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Workspaces, WorkspaceView
 
 NAMES_SHOWN = 3
 
 
-async def read_gate(workspaces: Workspaces, job: JobState) -> GateState | None:
-    """Return the gate as it is now; None if there is none, or the projection is being rebuilt."""
-    if job.spec is None or not job.has_gate:
+async def read_workspace(workspaces: Workspaces, job: JobState) -> WorkspaceView | None:
+    """Return the workspace of a job; None until it is chosen, or if the projection is being rebuilt."""
+    if job.spec is None or job.imported is None:
         return None
     try:
-        view = await workspaces.view(job.spec.workspace)
+        return await workspaces.view(job.spec.workspace)
     except Unavailable:  # the job can be shown without it
         return None
-    return view.gate if view is not None else None
 
 
 def queue_places(gate: GateState | None) -> dict[str, str]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
-from codeconvoy.orchestrator.views.gate import read_gate
+from codeconvoy.orchestrator.views.gate import read_workspace
 from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import TaskHistory, Timeline
@@ -64,6 +64,14 @@ class JobView:
     def usd(self) -> float:
         """The dollars that the job has cost. Without a budget, only its timeline has those of past rounds."""
         return job_cost(self.job, sum(task.usd for task in self.tasks))
+
+    @property
+    def branch(self) -> str:
+        """The branch that gets the job's work; empty until its workspace is chosen."""
+        job = self.job
+        if job.published is not None and job.published.branch:
+            return job.published.branch
+        return self.observed.branch
 
     @property
     def unit_counts(self) -> dict[str, int]:
@@ -188,9 +196,11 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
         for task_id, state in job.tasks.items()
         if state.status.is_open and not kind_of(state.task.work).role
     ]
+    workspace = await read_workspace(fleet.workspaces(), job)
     observed = Observations(
         activities=await RedisActivities(fleet.redis, fleet.redis_prefix).read(of_agents),
-        gate=await read_gate(fleet.workspaces(), job),
+        gate=workspace.gate if workspace is not None and job.has_gate else None,
+        branch=workspace.base.branch if workspace is not None else "",
         coding_roles={name for name, role in fleet.roles.items() if not role.needs_path},
     )
     return JobView(job, observed, timeline)

@@ -121,7 +121,11 @@ def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
     """Have a task wait for the answer to its agent's question."""
     task, work = state.task, state.task.work
     assert isinstance(work, EditWork), "only authors ask"
-    question = AgentQuestion(number=work.questions + 1, text=asked.question[:MAX_QUESTION_CHARS])
+    question = AgentQuestion(
+        number=work.questions + 1,
+        text=asked.question[:MAX_QUESTION_CHARS],
+        preamble=asked.preamble[-MAX_QUESTION_CHARS:],
+    )
     state = replace(state.with_free_round(), troubles=(), reason="")
     asking = replace(state, conversation=state.conversation.updated(question=question))
     if state.unread and task.task_id in step.job.inbox.addressed and step.job.ends_as is None:

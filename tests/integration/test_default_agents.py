@@ -178,7 +178,7 @@ def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):
     place.server.script.append(midway("error", "overloaded_error"))
     place.server.model = editor
     done = place.fleet.end(running)
-    assert done.status == 0 and "waiting: " in done.out and "too many tokens" in done.out, done
+    assert done.status == 0 and "delayed: " in done.out and "too many tokens" in done.out, done
     assert "of it assumed" in done.out and "claude-opus-9-9 has no list price" in done.out
 
 

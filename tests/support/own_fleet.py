@@ -132,7 +132,7 @@ class OwnFleet:
         file.write_text(json.dumps(job | fields))
         with log.open("wb") as output:
             process = subprocess.Popen(
-                (*_CONVOY, "run", str(file)),
+                (*_CONVOY, "run", "--verbose", str(file)),
                 cwd=self.repo,
                 env=self._environment,
                 stdin=subprocess.DEVNULL,

@@ -1,5 +1,6 @@
 """The arguments and options that several commands have."""
 
+from enum import StrEnum
 from typing import Annotated
 
 import typer
@@ -7,6 +8,18 @@ import typer
 from codeconvoy.orchestrator.ui.cli.common import not_empty
 from codeconvoy.orchestrator.views.lookup import JOB_ID_REMEDY
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
+
+
+class Panel(StrEnum):
+    """The groups of options in a command's help. They appear in the order of their first options."""
+
+    AGENTS = "Agents and limits"
+    CHECK = "The check"
+    REVIEW = "Reviews"
+    START = "Starting point"
+    PULL_REQUEST = "Pull requests"
+    WATCH = "Watching"
+
 
 given_job = not_empty("job", JOB_ID_REMEDY)
 JobArgument = Annotated[
@@ -54,42 +67,98 @@ SupervisedOption = Annotated[
 
 AgentOption = Annotated[
     list[str] | None,
-    typer.Option(metavar="NAME", help="The coding agent, such as claude-code. If repeated, they take turns."),
+    typer.Option(
+        metavar="NAME",
+        help="The coding agent, such as claude-code. If repeated, they take turns.",
+        rich_help_panel=Panel.AGENTS,
+    ),
 ]
 ReviewOption = Annotated[
     list[str] | None,
-    typer.Option(metavar="ROLE", help="Reviews each change before it lands. If repeated, they vote."),
+    typer.Option(
+        metavar="ROLE",
+        help="Reviews each change before it lands. If repeated, they vote.",
+        rich_help_panel=Panel.REVIEW,
+    ),
 ]
-TesterOption = Annotated[str | None, typer.Option(metavar="ROLE", help="Adds tests to each change.")]
+TesterOption = Annotated[
+    str | None, typer.Option(metavar="ROLE", help="Adds tests to each change.", rich_help_panel=Panel.REVIEW)
+]
 QuorumOption = Annotated[
-    int | None, typer.Option(min=1, metavar="N", help="Approvals that a change needs. Default: all.")
+    int | None,
+    typer.Option(
+        min=1, metavar="N", help="Approvals that a change needs. Default: all.", rich_help_panel=Panel.REVIEW
+    ),
 ]
 ArbiterOption = Annotated[
-    str | None, typer.Option(metavar="ROLE", help="Decides a split vote. With `human`, you do.")
+    str | None,
+    typer.Option(
+        metavar="ROLE", help="Decides a split vote. With `human`, you do.", rich_help_panel=Panel.REVIEW
+    ),
 ]
 CheckOption = Annotated[
-    str | None, typer.Option(metavar="COMMAND", help="The result must pass this command.")
+    str | None,
+    typer.Option(metavar="COMMAND", help="The result must pass this command.", rich_help_panel=Panel.CHECK),
 ]
 CheckReportOption = Annotated[
-    str | None, typer.Option(metavar="GLOB", help="The JUnit XML files that the check writes.")
+    str | None,
+    typer.Option(
+        metavar="GLOB", help="The JUnit XML files that the check writes.", rich_help_panel=Panel.CHECK
+    ),
 ]
 RecheckOption = Annotated[
-    str | None, typer.Option(metavar="COMMAND", help="Runs the failed tests, which it gets as arguments.")
+    str | None,
+    typer.Option(
+        metavar="COMMAND",
+        help="Runs the failed tests, which it gets as arguments.",
+        rich_help_panel=Panel.CHECK,
+    ),
 ]
 PrepareOption = Annotated[
-    str | None, typer.Option(metavar="COMMAND", help="Installs what the project depends on.")
+    str | None,
+    typer.Option(
+        metavar="COMMAND", help="Installs what the project depends on.", rich_help_panel=Panel.CHECK
+    ),
 ]
 BudgetOption = Annotated[
-    float | None, typer.Option(min=0, metavar="DOLLARS", help="The most that a job may cost; 0: no limit.")
+    float | None,
+    typer.Option(
+        min=0,
+        metavar="DOLLARS",
+        help="The most that a job may cost; 0: no limit.",
+        rich_help_panel=Panel.AGENTS,
+    ),
 ]
 ParallelOption = Annotated[
     int | None,
-    typer.Option(min=1, max=MAX_PARALLEL, metavar="N", help="Agents at once. Default: 4 of each role."),
+    typer.Option(
+        min=1,
+        max=MAX_PARALLEL,
+        metavar="N",
+        help="Agents at once. Default: 4 of each role.",
+        rich_help_panel=Panel.AGENTS,
+    ),
 ]
 UncommittedOption = Annotated[
     bool,
-    typer.Option("--include-uncommitted", help="Start from your working tree, not from your last commit."),
+    typer.Option(
+        "--include-uncommitted",
+        help="Start from your working tree, not from your last commit.",
+        rich_help_panel=Panel.START,
+    ),
 ]
 NoPreflightOption = Annotated[
-    bool, typer.Option("--no-preflight", help="Don't try prepare and the check first.")
+    bool,
+    typer.Option(
+        "--no-preflight", help="Don't try prepare and the check first.", rich_help_panel=Panel.CHECK
+    ),
+]
+VerboseOption = Annotated[
+    bool,
+    typer.Option(
+        "--verbose",
+        "-v",
+        help="Also print each step of tasks, merges and checks.",
+        rich_help_panel=Panel.WATCH,
+    ),
 ]

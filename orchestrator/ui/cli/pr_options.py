@@ -8,16 +8,17 @@ import typer
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.job_file.pull_request_checks import MAX_ISSUE_NUMBER
+from codeconvoy.orchestrator.ui.cli.arguments import Panel
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.remotes import find_remotes
 from codeconvoy.workers.git.source import open_source, ref_name
 
-_PANEL = "Pull requests"
-
 AllowCiOption = Annotated[
     bool,
-    typer.Option("--allow-ci-changes", help="Push changed CI configuration, too.", rich_help_panel=_PANEL),
+    typer.Option(
+        "--allow-ci-changes", help="Push changed CI configuration, too.", rich_help_panel=Panel.PULL_REQUEST
+    ),
 ]
 IssueOption = Annotated[
     list[int] | None,
@@ -26,12 +27,16 @@ IssueOption = Annotated[
         max=MAX_ISSUE_NUMBER,
         metavar="NUMBER",
         help="Makes a goal of an issue. May be repeated.",
-        rich_help_panel=_PANEL,
+        rich_help_panel=Panel.PULL_REQUEST,
     ),
 ]
 TrustOption = Annotated[
     list[str] | None,
-    typer.Option(metavar="LOGIN", help="Treat this user like one with write access.", rich_help_panel=_PANEL),
+    typer.Option(
+        metavar="LOGIN",
+        help="Treat this user like one with write access.",
+        rich_help_panel=Panel.PULL_REQUEST,
+    ),
 ]
 
 
@@ -42,7 +47,9 @@ class PullRequestOptions:
     is_wanted: Annotated[
         bool,
         typer.Option(
-            "--pr", help="Push the branch, and open or update its pull request.", rich_help_panel=_PANEL
+            "--pr",
+            help="Push the branch, and open or update its pull request.",
+            rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = False
     base: Annotated[
@@ -51,7 +58,7 @@ class PullRequestOptions:
             "--pr-base",
             metavar="BRANCH",
             help="The branch to merge into. Default: yours.",
-            rich_help_panel=_PANEL,
+            rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = ""
     remote: Annotated[
@@ -60,7 +67,7 @@ class PullRequestOptions:
             "--pr-remote",
             metavar="REMOTE",
             help="Has the issues, and gets the pull request. Default: as for git pull.",
-            rich_help_panel=_PANEL,
+            rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = ""
     fork: Annotated[
@@ -69,7 +76,7 @@ class PullRequestOptions:
             "--pr-fork",
             metavar="REMOTE",
             help="Gets the branch. Default: as for git push.",
-            rich_help_panel=_PANEL,
+            rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = ""
     allow_ci_changes: AllowCiOption = False
@@ -78,7 +85,7 @@ class PullRequestOptions:
         typer.Option(
             "--allow-uncommitted",
             help="Push the files of --include-uncommitted, too.",
-            rich_help_panel=_PANEL,
+            rich_help_panel=Panel.PULL_REQUEST,
         ),
     ] = False
 

@@ -20,6 +20,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     CheckOption,
     CheckReportOption,
     NoPreflightOption,
+    Panel,
     ParallelOption,
     PrepareOption,
     QuorumOption,
@@ -27,6 +28,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     ReviewOption,
     TesterOption,
     UncommittedOption,
+    VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_note
 from codeconvoy.orchestrator.ui.cli.pr_options import IssueOption, PullRequestOptions, TrustOption, for_ref
@@ -43,7 +45,12 @@ class RunOptions:
     """The options of `convoy run`. None stands for an absent option, so an empty one overrides a default."""
 
     agent: AgentOption = None
-    plan: Annotated[bool, typer.Option("--plan", help="The first agent splits the goal into tasks.")] = False
+    plan: Annotated[
+        bool,
+        typer.Option(
+            "--plan", help="The first agent splits the goal into tasks.", rich_help_panel=Panel.AGENTS
+        ),
+    ] = False
     check: CheckOption = None
     check_report: CheckReportOption = None
     recheck: RecheckOption = None
@@ -53,18 +60,31 @@ class RunOptions:
     include_uncommitted: UncommittedOption = False
     no_preflight: NoPreflightOption = False
     no_gate: Annotated[
-        bool, typer.Option("--no-gate", help="Land changes at once; check them at the end.")
+        bool,
+        typer.Option(
+            "--no-gate", help="Land changes at once; check them at the end.", rich_help_panel=Panel.CHECK
+        ),
     ] = False
     workspace: Annotated[
-        str, typer.Option(help="With goals: open or continue this workspace, with its own branch.")
+        str,
+        typer.Option(
+            help="With goals: open or continue this workspace, with its own branch.",
+            rich_help_panel=Panel.START,
+        ),
     ] = ""
     review: ReviewOption = None
     tester: TesterOption = None
     quorum: QuorumOption = None
     arbiter: ArbiterOption = None
     output: OutputOption = Output.TEXT
+    is_verbose: VerboseOption = False
     is_detached: Annotated[
-        bool, typer.Option("--detach", help="Print the job's id, and return. The job outlives this terminal.")
+        bool,
+        typer.Option(
+            "--detach",
+            help="Print the job's id, and return. The job outlives this terminal.",
+            rich_help_panel=Panel.WATCH,
+        ),
     ] = False
     wait_for_answers: Annotated[
         bool | None,
@@ -72,6 +92,7 @@ class RunOptions:
             "--wait-for-answers/--no-wait-for-answers",
             help="Wait if an agent asks a question. Default: only at a terminal.",
             show_default=False,
+            rich_help_panel=Panel.WATCH,
         ),
     ] = None
     issue: IssueOption = None

@@ -38,7 +38,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 _START_UNCHECKED = "Start the agents anyway, and land their changes unchecked until the check passes?"
 
 
-def run_spec(spec: JobSpec, output: Output) -> JobState:
+def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False) -> JobState:
     """Submit a job and watch it, on a fleet of its own if none is running. Exit with 1 unless it succeeds."""
     is_starting = not has_standing_fleet(load_settings())
     looked = checked_preview(spec, runs_here=is_starting)
@@ -49,33 +49,35 @@ def run_spec(spec: JobSpec, output: Output) -> JobState:
             _show_submitted(stderr(), looked, job_id, await workspace_of(fleet, looked, job_id))
         return job_id
 
-    ended = _run_to_end(looked.spec, begin, output)
+    ended = _run_to_end(looked.spec, begin, output, is_verbose)
     if (
         needs_confirmation(ended)
         and not ended.is_cancel_requested
         and typer.confirm(_START_UNCHECKED, err=True)
     ):
         human = replace(spec.human, confirms_unchecked=False)
-        return run_spec(replace(spec, human=human, preflight=False), output)
+        return run_spec(replace(spec, human=human, preflight=False), output, is_verbose=is_verbose)
     exit_with(ended)
     return ended
 
 
-def resume(job_id: str, spec: JobSpec, output: Output) -> None:
+def resume(job_id: str, spec: JobSpec, output: Output, *, is_verbose: bool = False) -> None:
     """Watch a job that has not ended, on a fleet that has its roles. Exit with 1 unless it succeeds."""
 
     async def begin(fleet: Fleet) -> str:
         return job_id
 
-    exit_with(_run_to_end(spec, begin, output))
+    exit_with(_run_to_end(spec, begin, output, is_verbose))
 
 
-def _run_to_end(spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output) -> JobState:
+def _run_to_end(
+    spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output, is_verbose: bool
+) -> JobState:
     async def work(fleet: Fleet) -> JobState:
         return await attend(
             fleet,
             show_link(begin(fleet)),
-            lambda job_id: show_to_end(fleet, job_id, output, is_new=True),
+            lambda job_id: show_to_end(fleet, job_id, output, is_new=True, is_verbose=is_verbose),
             then,
         )
 

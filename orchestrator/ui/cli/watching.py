@@ -3,30 +3,29 @@
 import asyncio
 import os
 import time
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import nullcontext, suppress
 
 import typer
-from rich.console import Console
-from rich.live import Live
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, read_patiently
+from codeconvoy.orchestrator.ui.board.timelines import Timelines
 from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stderr, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
+from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
-from codeconvoy.orchestrator.ui.cli.terminal.events import changes, edits, gate_events
-from codeconvoy.orchestrator.ui.cli.terminal.progress import progress
+from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events, notices, verbose_events
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.as_json import gate_json, job_json
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.left_work import draft_commands
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
 from codeconvoy.orchestrator.views.titles import label_of
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.disk_space import ignoring_full_disk
@@ -35,7 +34,8 @@ PROJECTION_SECONDS = 30.0
 """How long a job that was just submitted may take to reach the projection."""
 QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
-LAST_EVENTS = 8
+
+Show = Callable[[JobView | None, JobView], None]
 
 
 def exit_with(job: JobState) -> None:
@@ -44,43 +44,30 @@ def exit_with(job: JobState) -> None:
         raise typer.Exit(1)
 
 
-async def show_to_end(fleet: Fleet, job_id: str, output: Output, *, is_new: bool = False) -> JobState:
+async def show_to_end(
+    fleet: Fleet, job_id: str, output: Output, *, is_new: bool = False, is_verbose: bool = False
+) -> JobState:
     """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of."""
-    notifier = Notifier(fleet, os.environ)
+    notifier, console = Notifier(fleet, os.environ), stdout()
+    has_screen = output is Output.TEXT and console.is_interactive
+    with live_screen(console) if has_screen else nullcontext() as live:
 
-    async def follow_job(
-        show: Callable[[JobView | None, JobView], None], *, every_poll: bool = False
-    ) -> JobState:
-        def show_and_notify(before: JobView | None, view: JobView) -> None:
+        def show(before: JobView | None, view: JobView) -> None:
             notifier.update(view.job, is_new=is_new)
-            show(before, view)
+            if output is Output.JSON:
+                _print_json(view)
+                return
+            if before is None or _has_changed(before, view):
+                for line in _event_lines(before, view, has_screen=has_screen, is_verbose=is_verbose):
+                    console.print(line, soft_wrap=True)
+            if live is not None:
+                live.show(view)
 
-        ended = await follow(fleet, job_id, show_and_notify, every_poll=every_poll)
-        await notifier.finish()
-        return ended
-
-    console = stdout()
+        ended = await follow(fleet, job_id, show, is_live=has_screen)
+    await notifier.finish()
     if output is Output.JSON:
-        return await follow_job(lambda _, view: _print_json(view))
-    if not console.is_terminal:
-        ended = await follow_job(lambda before, view: _print_changes(console, before, view))
-        console.print()
-    else:
-        lines: deque[str] = deque(maxlen=LAST_EVENTS)
-        with Live(console=console, auto_refresh=False, transient=True) as live:
-
-            def show(before: JobView | None, view: JobView) -> None:
-                start = view.job.imported.start if view.job.imported else ""
-                for line in changes(before, view):
-                    # These stay on the screen, above the view.
-                    if line == plain(start) or "\n" in line or line.startswith("Warning: "):
-                        console.print(line, soft_wrap=True)
-                    else:
-                        lines.append(line)
-                lines.extend(gate_events(before, view))
-                live.update(progress(view, now_ms(), tuple(lines)), refresh=True)
-
-            ended = await follow_job(show, every_poll=True)
+        return ended
+    console.print()
     last = await read_patiently(lambda: read_job_view(fleet, ended))
     for name, value in summary(last, now_ms(), os.getcwd()):
         console.print(f"{name:<10}{value}", soft_wrap=True)
@@ -93,32 +80,53 @@ def _print_json(view: JobView) -> None:
     print_json(job_json(view, now_ms()) | {"gate": gate_json(view.observed.gate)})
 
 
-def _print_changes(console: Console, before: JobView | None, view: JobView) -> None:
-    for line in (
-        *changes(before, view),
-        *edits(before, view),
-        *gate_events(before, view),
-    ):
-        console.print(f"{time.strftime('%H:%M:%S')} {line}", soft_wrap=True)
+def _event_lines(
+    before: JobView | None, view: JobView, *, has_screen: bool, is_verbose: bool
+) -> Iterable[str]:
+    if has_screen and not is_verbose:
+        start = plain(view.job.imported.start) if view.job.imported else ""
+        return (line for line in notices(before, view) if line == start or line.startswith("Warning: "))
+    events = verbose_events if is_verbose else everyday_events
+    return (f"{time.strftime('%H:%M:%S')} {line}" for line in events(before, view))
 
 
-async def follow(
-    fleet: Fleet, job_id: str, show: Callable[[JobView | None, JobView], None], *, every_poll: bool = False
-) -> JobState:
-    """Poll a job until it has ended, and show it when something has changed, or after every poll.
+def _has_changed(before: JobView, view: JobView) -> bool:
+    return (before.job.facts, before.observed) != (view.job.facts, view.observed)
+
+
+async def follow(fleet: Fleet, job_id: str, show: Show, *, is_live: bool = False) -> JobState:
+    """Poll a job until it has ended, and show it when something has changed.
+
+    A job that `is_live` is shown after every poll, and with the costs of its tasks.
 
     Raises:
         Unavailable: the job does not reach the projection.
     """
-    projection, settings = fleet.jobs(), load_settings()
+    projection, timelines = fleet.jobs(), Timelines(fleet) if is_live else None
+
+    async def read() -> JobView | None:
+        if (job := await projection.job(job_id)) is None:
+            return None
+        timeline = None
+        if timelines is not None:
+            with suppress(ConvoyError):  # Redis has all that is shown, except for the costs
+                timeline = await timelines.of(job)
+        return await read_job_view(fleet, job, timeline)
+
+    try:
+        return await _poll(fleet, job_id, read, show, every_poll=is_live)
+    finally:
+        if timelines is not None:
+            timelines.cancel()
+
+
+async def _poll(
+    fleet: Fleet, job_id: str, read: Callable[[], Awaitable[JobView | None]], show: Show, *, every_poll: bool
+) -> JobState:
+    settings = load_settings()
     before: JobView | None = None
     clock = asyncio.get_running_loop().time
     changed_at, is_explained = clock(), False
-
-    async def read() -> JobView | None:
-        job = await projection.job(job_id)
-        return None if job is None else await read_job_view(fleet, job)
-
     while True:
         view = await read_patiently(read)
         if not is_explained and clock() - changed_at > SETTLE_SECONDS and is_disturbed(settings):
@@ -130,7 +138,7 @@ async def follow(
             )
         if view is not None:
             job = view.job
-            has_changed = before is None or (before.job.facts, before.observed) != (job.facts, view.observed)
+            has_changed = before is None or _has_changed(before, view)
             if every_poll or has_changed:
                 with ignoring_full_disk():
                     show(before, view)
@@ -147,7 +155,7 @@ async def follow(
         await asyncio.sleep(POLL_SECONDS)
 
 
-def watch_job(job: str | None, output: Output) -> None:
+def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> None:
     """Show a job until it has ended. Exit with 1 unless it succeeds."""
     was_down = not has_working_fleet(load_settings(), print_note)
 
@@ -160,7 +168,7 @@ def watch_job(job: str | None, output: Output) -> None:
         whole = job if job is not None and len(job) == ID_LENGTH else ""
         job_id = whole or (await find_job(projection, job)).job_id
         with interruptible(job_id):
-            return await show_to_end(fleet, job_id, output)
+            return await show_to_end(fleet, job_id, output, is_verbose=is_verbose)
 
     exit_with(with_fleet(work))
 

@@ -13,7 +13,7 @@ import time
 import uuid
 import warnings
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -21,7 +21,6 @@ from typing import Annotated
 import msgspec
 import typer
 from rich.console import Console
-from rich.live import Live
 
 from codeconvoy.orchestrator.actions.submit import Preview, preview, submit
 from codeconvoy.orchestrator.admin.audit.audit import audit
@@ -46,10 +45,12 @@ from codeconvoy.orchestrator.ui.cli.boards import passing_board
 from codeconvoy.orchestrator.ui.cli.commands.audit import show, sources_of
 from codeconvoy.orchestrator.ui.cli.commands.up import FORCES, BrokerChoice
 from codeconvoy.orchestrator.ui.cli.common import stdout
-from codeconvoy.orchestrator.ui.cli.terminal.progress import progress, status_line
+from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
+from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.watching import follow
 from codeconvoy.orchestrator.ui.demo.repository import download, make_repository, uncompilable
+from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.events import Strategy
@@ -227,20 +228,18 @@ async def _wait_until_up(children: Sequence[Child]) -> None:
 
 async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
     """Show the job until it has ended: a live view on a terminal, else a line now and then."""
-    live = Live(console=console, auto_refresh=False, transient=True) if console.is_terminal else None
+    if console.is_interactive:
+        with live_screen(console) as live:
+            return await follow(fleet, job_id, lambda _, view: live.show(view), is_live=True)
     said = 0.0
 
     def show(before: JobView | None, view: JobView) -> None:
         nonlocal said
-        if live is not None:
-            live.update(progress(view, now_ms(), ()), refresh=True)
-        elif time.monotonic() - said >= LINE_SECONDS:
+        if time.monotonic() - said >= LINE_SECONDS:
             said = time.monotonic()
-            stages = ", ".join(f"{stage} {count}" for stage, count in view.unit_counts.items())
-            console.print(f"  {status_line(view, now_ms())} ({stages})", soft_wrap=True)
+            console.print(f"  {headline(view, goals_of(view), now_ms(), console.width)}", soft_wrap=True)
 
-    with live or nullcontext():
-        return await follow(fleet, job_id, show, every_poll=True)
+    return await follow(fleet, job_id, show)
 
 
 def _missing(job: JobState, audited: Report) -> Iterator[str]:

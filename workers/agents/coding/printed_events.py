@@ -83,6 +83,11 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
             return ""
         return self.summary[mark.end() :].strip()
 
+    @property
+    def preamble(self) -> str:
+        """The text of the last message that leads up to its question."""
+        return _QUESTION_MARK.split(self.summary, maxsplit=1)[0].strip() if self.question else ""
+
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
     """Return the progress after one more line of output. A line that is no event counts as text."""

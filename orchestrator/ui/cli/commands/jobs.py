@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.fleet.wording import duration, plain
 from codeconvoy.orchestrator.ui.cli.arguments import (
     JobArgument,
     JobId,
+    VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -23,7 +24,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.ui.cli.watching import show_to_end, watch_job
 from codeconvoy.orchestrator.views.as_json import job_json
-from codeconvoy.orchestrator.views.cost import budget_line
+from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
@@ -31,7 +32,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 
 
-def watch(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
+def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: VerboseOption = False) -> None:
     """Watch a job to its end.
 
     The exit code is 0 if the job succeeded, else 1.
@@ -41,7 +42,7 @@ def watch(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
     convoy watch 5f0c -o json | jq .status
     ```
     """
-    watch_job(job, output)
+    watch_job(job, output, is_verbose=is_verbose)
 
 
 def jobs(output: OutputOption = Output.TEXT) -> None:
@@ -73,7 +74,7 @@ def _row(view: JobView, id_length: int) -> tuple[str, ...]:
         duration(view.elapsed_seconds(now_ms())),
         str(job.tally.changes),
         str(job.tally.conflicts),
-        budget_line(job) or "–",
+        spending(view) or "–",
         plain(short_goal(goal_of(job.spec))) if job.spec else "",
     )
 
@@ -83,6 +84,7 @@ def cancel_job(
     reason: Annotated[str, typer.Option(help="The reason, which is stored with the job.")] = "",
     no_wait: Annotated[bool, typer.Option("--no-wait", help="Don't wait until it has ended.")] = False,
     output: OutputOption = Output.TEXT,
+    is_verbose: VerboseOption = False,
 ) -> None:
     """Cancel a job. What has landed stays on its branch.
 
@@ -97,7 +99,7 @@ def cancel_job(
         if found.ended:
             return found
         await cancel(fleet, found.job_id, user_name(), reason)
-        return found if no_wait else await show_to_end(fleet, found.job_id, output)
+        return found if no_wait else await show_to_end(fleet, found.job_id, output, is_verbose=is_verbose)
 
     ended = with_fleet(work, writes=True)
     if ended.ended and ended.status is not JobStatus.CANCELLED:

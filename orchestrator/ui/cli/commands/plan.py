@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     NoPreflightOption,
     PrepareOption,
     UncommittedOption,
+    VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
@@ -42,6 +43,7 @@ def plan(
     include_uncommitted: UncommittedOption = False,
     no_preflight: NoPreflightOption = False,
     output: OutputOption = Output.TEXT,
+    is_verbose: VerboseOption = False,
 ) -> None:
     """Have a coding agent split a goal into tasks.
 
@@ -68,7 +70,7 @@ def plan(
             plan=True,
         )
         spec = spec_of_arguments([goal], options, load_settings().cache)
-        planned = run_spec(replace(spec, plan_only=True), output)
+        planned = run_spec(replace(spec, plan_only=True), output, is_verbose=is_verbose)
     _write(planned, file or _new_file(None), output)
 
 

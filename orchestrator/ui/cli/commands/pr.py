@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.orchestrator.ui.cli.arguments import VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -81,6 +82,7 @@ def fix(
     trust: TrustOption = None,
     allow_ci_changes: AllowCiOption = False,
     output: OutputOption = Output.TEXT,
+    is_verbose: VerboseOption = False,
 ) -> None:
     """Have agents fix the review comments and failed CI results of a pull request.
 
@@ -100,7 +102,7 @@ def fix(
         work = with_fleet(lambda fleet: _find(fleet, pull_request))
         usd = budget if budget is not None else _default_budget(work.spec, is_watch=watch)
         host = require_host(work.link.repository, os.environ)
-        fixer = _Fixer(work, host, usd, rounds, tuple(trust or ()), allow_ci_changes, output)
+        fixer = _Fixer(work, host, usd, rounds, tuple(trust or ()), allow_ci_changes, output, is_verbose)
         if not watch:
             fixer.fix_all()
     if watch:  # a fleet on demand runs only while there is work
@@ -129,6 +131,7 @@ class _Fixer:
     trusted: Sequence[str]
     allow_ci_changes: bool
     output: Output
+    is_verbose: bool = False
     state: PullRequestState = PullRequestState.OPEN
     rounds: int = 0
     spent: float = 0.0
@@ -234,7 +237,9 @@ class _Fixer:
             if running is None or running.spec is None:
                 return
             print_note(f"Waiting for job {running.job_id}")
-            _to_its_end(partial(resume, running.job_id, running.spec, self.output))
+            _to_its_end(
+                partial(resume, running.job_id, running.spec, self.output, is_verbose=self.is_verbose)
+            )
 
     def _reload(self) -> None:
         self.work = with_fleet(lambda fleet: read_work(fleet, self.work.view.name))
@@ -264,7 +269,12 @@ class _Fixer:
         self.rounds += 1
         known = {job.job_id for job in self.work.jobs}
         _to_its_end(
-            partial(run_spec, replace(spec, pull_request=self._allowing(spec.pull_request)), self.output)
+            partial(
+                run_spec,
+                replace(spec, pull_request=self._allowing(spec.pull_request)),
+                self.output,
+                is_verbose=self.is_verbose,
+            )
         )
         self._reload()
         for job in self.work.jobs:

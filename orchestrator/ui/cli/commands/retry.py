@@ -7,7 +7,7 @@ import typer
 
 from codeconvoy.orchestrator.actions.retry import Retried, retry
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.ui.cli.arguments import JobArgument
+from codeconvoy.orchestrator.ui.cli.arguments import JobArgument, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, stderr, stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
 from codeconvoy.orchestrator.ui.cli.watching import follow, watch_job
@@ -26,6 +26,7 @@ def retry_job(
         ),
     ] = None,
     output: OutputOption = Output.TEXT,
+    is_verbose: VerboseOption = False,
 ) -> None:
     """Continue the unfinished tasks of a job.
 
@@ -38,21 +39,21 @@ def retry_job(
     ```
     """
     with stored_fleet(writes=True):
-        _retry(job, budget, output)
+        _retry(job, budget, output, is_verbose)
 
 
-def _retry(job: str, budget: float | None, output: Output) -> None:
+def _retry(job: str, budget: float | None, output: Output, is_verbose: bool) -> None:
     retried = with_fleet(partial(_plan, wanted=job, budget=budget))
     found, spec = retried.job, retried.successor
     if spec is not None:
         limit = f", with a new budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
         stderr().print(f"Continuing job {found.job_id} ({found.status}){limit}")
-        run_spec(spec, output)
+        run_spec(spec, output, is_verbose=is_verbose)
     elif found.ended or found.spec is None:
         stderr().print(f"Job {found.job_id} has succeeded: nothing is left to do")
-        watch_job(found.job_id, output)
+        watch_job(found.job_id, output, is_verbose=is_verbose)
     else:
-        resume(found.job_id, found.spec, output)
+        resume(found.job_id, found.spec, output, is_verbose=is_verbose)
 
 
 async def _plan(fleet: Fleet, wanted: str, budget: float | None) -> Retried:

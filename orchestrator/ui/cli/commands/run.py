@@ -54,7 +54,11 @@ def run(
         submit_detached(spec, options.output)
         return
     asks = options.output is Output.TEXT and is_interactive() and not spec.retry.job
-    run_spec(replace(spec, human=replace(spec.human, confirms_unchecked=asks)), options.output)
+    run_spec(
+        replace(spec, human=replace(spec.human, confirms_unchecked=asks)),
+        options.output,
+        is_verbose=options.is_verbose,
+    )
 
 
 def submit_job(

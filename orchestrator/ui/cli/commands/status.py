@@ -33,8 +33,9 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.notifications import notifications_of
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
-from codeconvoy.orchestrator.ui.cli.terminal.progress import status_line
+from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.goals import goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
@@ -98,7 +99,9 @@ def status(output: OutputOption = Output.TEXT) -> None:
 def job_lines(job: JobState, continued: Collection[str], *, is_served: bool) -> Iterator[str]:
     """Yield the goal and the state of a job, and what the user can do about it."""
     yield short_goal(goal_of(job.spec)) if job.spec else "refused"
-    yield status_line(JobView(job), now_ms())
+    view = JobView(job)
+    progress = headline(view, goals_of(view), now_ms(), width=0).plain
+    yield f"{job.status} · {progress}" if job.status is JobStatus.RUNNING else progress
     if job.published is not None and job.published.commits:
         yield f"branch {job.published.branch}"
     if job.job_id in continued:

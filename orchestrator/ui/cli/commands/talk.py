@@ -10,7 +10,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
-from codeconvoy.orchestrator.ui.cli.arguments import TaskArgument
+from codeconvoy.orchestrator.ui.cli.arguments import TaskArgument, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -34,7 +34,11 @@ FollowUpBudget = Annotated[
 
 
 def tell_agent(
-    task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
+    task: TaskArgument,
+    text: TextArgument,
+    budget: FollowUpBudget = None,
+    output: OutputOption = Output.TEXT,
+    is_verbose: VerboseOption = False,
 ) -> None:
     """Send a message to the agent of a task.
 
@@ -46,11 +50,15 @@ def tell_agent(
     convoy tell 5f0c81 - --budget 2 < failure.log
     ```
     """
-    _send(task, text, budget, output, is_answer=False)
+    _send(task, text, budget, output, is_verbose=is_verbose, is_answer=False)
 
 
 def answer_agent(
-    task: TaskArgument, text: TextArgument, budget: FollowUpBudget = None, output: OutputOption = Output.TEXT
+    task: TaskArgument,
+    text: TextArgument,
+    budget: FollowUpBudget = None,
+    output: OutputOption = Output.TEXT,
+    is_verbose: VerboseOption = False,
 ) -> None:
     """Answer the question of an agent.
 
@@ -60,10 +68,12 @@ def answer_agent(
     convoy answer 5f0c81 "Use PostgreSQL"
     ```
     """
-    _send(task, text, budget, output, is_answer=True)
+    _send(task, text, budget, output, is_verbose=is_verbose, is_answer=True)
 
 
-def _send(task: str, text: str, budget: float | None, output: Output, *, is_answer: bool) -> None:
+def _send(
+    task: str, text: str, budget: float | None, output: Output, *, is_verbose: bool, is_answer: bool
+) -> None:
     if text == "-":
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
@@ -75,9 +85,9 @@ def _send(task: str, text: str, budget: float | None, output: Output, *, is_answ
         if (spec := told.follow_up) is not None:
             limit = f", with a budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
             print_note(f"Job {job.job_id} has ended. A new job continues the task{limit}")
-            run_spec(spec, output)
+            run_spec(spec, output, is_verbose=is_verbose)
         elif was_down or told.taken_by != job.job_id:  # no other command keeps a fleet running for that job
-            resume(told.taken_by, job.spec, output)
+            resume(told.taken_by, job.spec, output, is_verbose=is_verbose)
         elif output is Output.JSON:
             print_json({"job_id": told.taken_by, "task_id": task_id})
         else:

@@ -3,15 +3,16 @@
 from collections.abc import Iterator
 
 from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, short_line
+from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes
-from codeconvoy.orchestrator.ui.cli.terminal.reviews import (
-    new_decisions,
-    review_progress,
-)
-from codeconvoy.orchestrator.ui.cli.terminal.tasks import needs_line, question_lines, spec_line
+from codeconvoy.orchestrator.ui.cli.terminal.requests import requests_of
+from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
+from codeconvoy.orchestrator.ui.cli.terminal.screen import ID_CHARS
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import label_of, subject_of
+from codeconvoy.orchestrator.views.titles import label_of, short_goal, subject_of
 from codeconvoy.orchestrator.views.waiting import describe_activity, trouble_of
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.delay_causes import cause_of
@@ -37,8 +38,8 @@ _RESOLVING = {
 }
 
 
-def changes(earlier: JobView | None, view: JobView) -> Iterator[str]:
-    """Yield a line for each thing that has happened to a job between two views."""
+def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield a line for each thing that has happened to a job as a whole between two views."""
     before, after = earlier.job if earlier else None, view.job
     if after.imported is not None and (before is None or before.imported is None):
         files = f", {counted(len(after.imported.files), 'file')}" if after.imported.files else ""
@@ -47,19 +48,71 @@ def changes(earlier: JobView | None, view: JobView) -> Iterator[str]:
         yield f"begins at commit {after.imported.commit[:12]}{files}"
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
-    # Votes come before their effect on the author's task.
-    for task_id, state in sorted(after.tasks.items(), key=lambda item: not item[1].author):
-        old = before.tasks.get(task_id) if before else None
-        yield from _preflight_changes(old, state)
-        yield from _task_changes(old, view.task(state))
-        yield from _order_changes(old, view.task(state))
+    for task_id, state in after.tasks.items():
+        yield from _preflight_changes(before.tasks.get(task_id) if before else None, state)
     yield from _prepare_runs(before, after)
-    yield from _delays(before, after)
     yield from _pauses(before, after)
-    yield from new_decisions(before, after)
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {short_line(reason)}"
+
+
+def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield the lines that replace the screen in a pipe: one for each new state of a goal."""
+    yield from notices(before, view)
+    known = {goal.task_id: _milestone(goal) for goal in goals_of(before)} if before else {}
+    for goal in goals_of(view):
+        if goal.task_id and _milestone(goal) not in ("", known.get(goal.task_id)):
+            edited = f"{counted(files, 'file')} edited, " if (files := _files_edited(goal)) else ""
+            reason = short_line(one_line(goal.reason))
+            yield f"{goal.task_id[:ID_CHARS]} {one_line(short_goal(goal.title))} · {edited}{reason}"
+    yield from _delays(before.job if before else None, view.job, of_goals=False)
+    yield from _new_requests(before, view)
+    yield from _job_end(before, view)
+
+
+def _milestone(goal: GoalView) -> str:
+    """Return a text that changes if a goal's line is worth printing again. Empty: it is not worth a line."""
+    if goal.state is GoalState.WAITING:
+        return goal.reason if goal.authors and goal.authors[0].state.waits_for_needs else ""
+    if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
+        return f"{_files_edited(goal)} edited"
+    return cause_of(goal.reason)
+
+
+def _files_edited(goal: GoalView) -> int:
+    working = goal.authors if goal.state is GoalState.WORKING else ()
+    return sum(len(task.activity.files) for task in working if task.activity)
+
+
+def _new_requests(before: JobView | None, view: JobView) -> Iterator[str]:
+    known = requests_of(before) if before else ()
+    return (str(request) for request in requests_of(view) if request not in known)
+
+
+def _job_end(before: JobView | None, view: JobView) -> Iterator[str]:
+    if (job := view.job).status is not (before.job.status if before else JobStatus.RUNNING):
+        yield f"job {job.status}" + (f": {short_line(job.reason)}" if job.reason else "")
+
+
+def verbose_events(before: JobView | None, view: JobView) -> Iterator[str]:
+    """Yield the lines of `--verbose`: one for each step of a task, of a merge, and of the gate."""
+    yield from notices(before, view)
+    yield from _task_events(before, view)
+    yield from _edits(before, view)
+    yield from _gate_events(before, view)
+    yield from _new_requests(before, view)
+    yield from _job_end(before, view)
+
+
+def _task_events(earlier: JobView | None, view: JobView) -> Iterator[str]:
+    before, after = earlier.job if earlier else None, view.job
+    # Votes come before their effect on the author's task.
+    for task_id, state in sorted(after.tasks.items(), key=lambda item: not item[1].author):
+        old = before.tasks.get(task_id) if before else None
+        yield from _task_changes(old, view.task(state))
+        yield from _order_changes(old, view.task(state))
+    yield from _delays(before, after, of_goals=True)
     known = earlier.conflicts if earlier else {}
     for path, strategy in view.conflicts.items():
         if known.get(path) is not strategy:
@@ -68,8 +121,6 @@ def changes(earlier: JobView | None, view: JobView) -> Iterator[str]:
         was = before.units.get(unit_id) if before else None
         if unit.path and unit.stage.ended and (was is None or was.stage is not unit.stage):
             yield f"{plain(unit_id)} {unit.stage}" + (f": {short_line(unit.reason)}" if unit.reason else "")
-    if after.status is not (before.status if before else JobStatus.RUNNING):
-        yield f"job {after.status}" + (f": {short_line(after.reason)}" if after.reason else "")
 
 
 def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
@@ -96,7 +147,7 @@ def _order_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
     if isinstance(new.result, Planned) and (old is None or old.result is None):
         yield from (f"planned {spec_line(planned)}" for planned in new.result.tasks)
     elif old is None and new.waits_for_needs:
-        yield needs_line(task)
+        yield f"{new.task.role} {plain(label_of(new))}: {short_line(task.waiting)}"
     elif old is not None and old.is_blocked and not new.is_blocked and new.status.is_open:
         yield f"{new.task.role} {plain(label_of(new))}: its needs are met"
 
@@ -107,9 +158,7 @@ def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
     if is_quiet and new.status is TaskStatus.DONE:
         return
     what = f"{new.task.role} {plain(label_of(new))}".rstrip()
-    if new.question is not None and (old is None or old.question != new.question):
-        yield f"{what} asks: " + "\n".join(question_lines(new))
-    elif step := review_progress(old, new):
+    if step := review_progress(old, new):
         yield f"{what}: {short_line(step)}"
     elif old is not None and new.task.round > old.task.round and new.acceptance is None:
         yield f"{what}: round {new.task.round}" + (f": {short_line(new.reason)}" if new.reason else "")
@@ -118,13 +167,13 @@ def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
         yield f"{what}: {new.status}" + (f": {short_line(said)}" if said else "")
 
 
-def _delays(before: JobState | None, after: JobState) -> Iterator[str]:
-    """Yield a line for each role and cause of the tasks that were newly delayed."""
+def _delays(before: JobState | None, after: JobState, *, of_goals: bool) -> Iterator[str]:
+    """Yield a line for each role and cause of the tasks that were newly delayed, also those `of_goals`."""
     found: dict[tuple[str, str], list[TaskState]] = {}
     for task_id, state in after.tasks.items():
         old = before.tasks.get(task_id) if before else None
         is_delayed = state.status.is_open and any(one.round == state.task.round for one in state.troubles)
-        if is_delayed and (old is None or old.troubles != state.troubles):
+        if is_delayed and (of_goals or not state.unit) and (old is None or old.troubles != state.troubles):
             found.setdefault((state.task.role, cause_of(trouble_of(state))), []).append(state)
     for (role, _), states in found.items():
         others = f" and {len(states) - 1} more" if len(states) > 1 else ""
@@ -143,7 +192,7 @@ def _pauses(before: JobState | None, after: JobState) -> Iterator[str]:
         yield f"the fleet was interrupted; all deadlines are {length} later"
 
 
-def gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
+def _gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
     """Yield a line for each event at the gate between two views, and for new commits on the branch."""
     yield from gate_changes(view.job, before.observed.gate if before else None, view.observed.gate)
     old, new = before.job.published if before else None, view.job.published
@@ -152,7 +201,7 @@ def gate_events(before: JobView | None, view: JobView) -> Iterator[str]:
         yield f"published {plain(new.branch)}: {counted(new.commits, 'commit')}"
 
 
-def edits(before: JobView | None, view: JobView) -> Iterator[str]:
+def _edits(before: JobView | None, view: JobView) -> Iterator[str]:
     """Yield a line for each coding agent that has edited a file, or begun to wait, between two views."""
     for task_id, activity in view.observed.activities.items():
         known = before.observed.activities.get(task_id) if before else None

@@ -19,7 +19,7 @@ def gate_changes(job: JobState, before: GateState | None, after: GateState | Non
         yield f"gate: {_describe_flaky(after)}"
     before = before or NEW_GATE
     if after.red is not None and before.red is None:
-        yield f"gate: {_describe_red(after)}"
+        yield f"gate: {describe_red(after)}"
     elif after.red is None and before.red is not None and after.green != before.green:
         yield f"gate: change {after.green} passes the check"
     for run in after.running:
@@ -36,7 +36,7 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
     for run in gate.running:
         yield f"{describe_run(job, run)}, for {duration(max(0, now - run.since) / 1000)}"
     if gate.red is not None:
-        yield _describe_red(gate)
+        yield describe_red(gate)
     if gate.flaky:
         yield _describe_flaky(gate)
 
@@ -63,7 +63,8 @@ def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
         yield "checked", f"commit {published.job_commit[:12]}; the later ones came after this job's check"
 
 
-def _describe_red(gate: GateState) -> str:
+def describe_red(gate: GateState) -> str:
+    """Name the change that fails the check, with the last line of the output."""
     last_line = plain(gate.red_output).strip().rpartition("\n")[2]
     return f"{f'change {gate.red}' if gate.red else 'the base commit'} fails the check: {last_line:.160}"
 

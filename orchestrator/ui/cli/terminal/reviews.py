@@ -1,14 +1,9 @@
-"""Formats the reviews of a job, and the split votes that wait for its user."""
+"""Formats the reviews of a job."""
 
-from collections.abc import Iterator
-
-from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
-from codeconvoy.orchestrator.views.titles import short_goal
+from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Reviewed, Tested
 
-MAX_VOTE_CHARS = 400
 _TRIALS = {
     "passed": "the check passes",
     "regressed": "the check fails",
@@ -38,31 +33,6 @@ def _outcome(state: TaskState) -> str:
         case Tested(outcome=outcome, cause=cause):
             return _TRIALS.get(outcome, cause)
     return ""
-
-
-def new_decisions(before: JobState | None, after: JobState) -> Iterator[str]:
-    """Yield the lines of each split vote that has come up between two views."""
-    for decision in open_decisions(after):
-        if before is None or decision.task_id not in before.tasks:
-            yield from decision_lines(decision)
-
-
-def decision_lines(decision: OpenDecision) -> Iterator[str]:
-    """Yield both sides of a split vote, and the commands that decide it."""
-    task = decision.task_id[:SHORT_ID]
-    subject, rejection = plain(decision.path or short_goal(decision.goal)), decision.rejection
-    yield (
-        f"a rejected change is proposed again: {subject}"
-        if rejection
-        else f"the reviewers disagree on {subject}"
-    )
-    earlier = [f"earlier, {rejection}"] if rejection else []
-    reply = [f"the author replied: {decision.reply}"] if decision.reply else []
-    for line in (*earlier, *reply, *map(str, decision.ballots)):
-        text = " ".join(plain(line).split())
-        yield f"  {text[:MAX_VOTE_CHARS]}{'…' * (len(text) > MAX_VOTE_CHARS)}"
-    yield f"  look: convoy task show {task} [--diff]"
-    yield f'  decide: convoy approve {task}, or convoy reject {task} "WHY"'
 
 
 def review_summary(job: JobState) -> str:

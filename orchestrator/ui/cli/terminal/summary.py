@@ -5,7 +5,6 @@ from collections.abc import Iterator
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
-from codeconvoy.orchestrator.ui.cli.terminal.progress import TROUBLES_SHOWN
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.cost import budget_line
@@ -20,6 +19,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode
 from codeconvoy.workers.git.source import Remote, locate
 
+TROUBLES_SHOWN = 3
 _MERGED = {
     Strategy.THREE_WAY: "by git",
     Strategy.STRUCTURAL: "by structure",
@@ -52,6 +52,8 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
     for task in view.tasks:
         if task.answer:
             yield "answer", f"{plain(subject_of(task.state.task))}: {plain(task.answer)}"
+        if task.state.question is not None and task.state.question.preamble:
+            yield "wrote", plain(task.state.question.preamble)
         yield from zip(("question", ""), question_lines(task.state), strict=False)
     yield from (("warning", plain(warning)) for warning in view.warnings)
     troubles = view.troubles

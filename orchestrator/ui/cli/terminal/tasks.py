@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.task_view import TaskView
-from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.job_spec import TaskSpec
 
@@ -15,11 +14,6 @@ def unique_length(ids: Sequence[str]) -> int:
     apart = len(set(ids))
     lengths = range(SHORT_ID, max(map(len, ids), default=SHORT_ID))
     return next((n for n in lengths if len({one[:n] for one in ids}) == apart), lengths.stop)
-
-
-def needs_line(task: TaskView) -> str:
-    """Describe a task that waits for its needs."""
-    return f"{task.state.task.role} {plain(label_of(task.state))}: {short_line(task.waiting)}"
 
 
 def spec_line(task: TaskSpec, job_goal: str = "") -> str:
@@ -52,6 +46,8 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
         yield f"answer  {answer}"
     for message in task.messages:
         yield f"message {message.by or 'convoy'}: {message.text}"
+    if state.question is not None and state.question.preamble:
+        yield f"wrote   {state.question.preamble}".replace("\n", "\n        ")
     for name, line in zip(("asks", ""), question_lines(state), strict=False):
         yield f"{name:<8}{line}"
     if (work := task.review) is not None:

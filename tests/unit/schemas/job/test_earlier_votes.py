@@ -3,7 +3,7 @@
 import pytest
 
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
-from codeconvoy.orchestrator.ui.cli.terminal.reviews import decision_lines
+from codeconvoy.orchestrator.ui.cli.terminal.requests import request_of_decision
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.earlier_votes import MAX_EARLIER_VOTES
@@ -61,8 +61,8 @@ def test_no_quorum_overrules_a_person(approved, then):
     vote(world, True, True)
     assert world.doing() == []
     (decision,) = open_decisions(world.state)
-    assert list(decision_lines(decision))[:3] == [
-        "a rejected change is proposed again: improve it",
+    assert str(request_of_decision(decision)).splitlines()[:3] == [
+        "A new version of “improve it” waits for you",
         "  earlier, arbiter me rejected: my view",
         "  the author replied: It is right as it is",
     ]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import changes
+from codeconvoy.orchestrator.ui.cli.terminal.events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
 from codeconvoy.schemas.job_spec import HumanSpec, TaskSpec
@@ -64,7 +64,7 @@ def test_the_warnings_of_a_preflight_are_printed():
     world = imported(check="x")
     result = Checked(passed=True, executed=True, exit_code=0, reason="the check passes\nWarning: no SDK")
     world.answer(world.one(CheckWork)[0], result=result)
-    assert "Warning: no SDK" in changes(None, JobView(world.state))
+    assert "Warning: no SDK" in notices(None, JobView(world.state))
 
 
 def test_a_planned_job_has_one_preflight():

@@ -1,6 +1,6 @@
 """A job shows when and why `prepare` runs."""
 
-from codeconvoy.orchestrator.ui.cli.terminal.events import changes
+from codeconvoy.orchestrator.ui.cli.terminal.events import notices
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.schemas.job.prepare_runs import KEPT_RUNS
 from codeconvoy.schemas.job_facts import TaskDelayed
@@ -16,7 +16,7 @@ def test_each_run_is_shown_once_and_is_no_trouble():
     def report(reason):
         before = world.state
         world.say(TaskDelayed(task_id=task_id, round=1, agent_id="a", reason=reason, is_preparing=True))
-        return list(changes(JobView(before), JobView(world.state)))
+        return list(notices(JobView(before), JobView(world.state)))
 
     for number in range(KEPT_RUNS + 2):
         assert report(f"lock {number}") == [f"agent Add httpx: prepare runs: lock {number}"]

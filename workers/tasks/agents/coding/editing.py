@@ -164,7 +164,9 @@ class EditRound:
     async def _judge(self, ended: Ended) -> Reconciled | Asked | Objection:
         if question := ended.progress.question:
             if self._may_ask:
-                return Asked(question=question, delivered=self.run.inbox.delivered)
+                return Asked(
+                    question=question, delivered=self.run.inbox.delivered, preamble=ended.progress.preamble
+                )
             return Objection(f"it keeps asking: {question[:MAX_QUOTE_CHARS]}", messages.NO_MORE_QUESTIONS)
         self._weakening.end_turn(ended.progress)
         reconcile = partial(self.others.reconcile, await self.checkout.collect())

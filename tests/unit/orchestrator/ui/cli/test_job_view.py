@@ -1,20 +1,18 @@
 """What people and programs are shown of a job, from its submission to its end."""
 
-import io
 from itertools import pairwise
 from pathlib import Path
 
 import msgspec
 import pytest
-from rich.console import Console
 
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.ui.cli.commands.tasks import TaskFilter
-from codeconvoy.orchestrator.ui.cli.terminal.events import changes, edits
-from codeconvoy.orchestrator.ui.cli.terminal.progress import progress, status_line
+from codeconvoy.orchestrator.ui.cli.terminal.events import verbose_events
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.as_json import job_json
+from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.orchestrator.views.waiting import Observations, awaited_roles
@@ -27,13 +25,6 @@ from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork, TestWork
 from codeconvoy.workers.agents.coding.progress import Activity
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
-
-
-def rendered(job: JobState, now: int, **activities: Activity) -> str:
-    console = Console(file=io.StringIO(), width=150, force_terminal=False)
-    console.print(progress(JobView(job, Observations(activities)), now, ("something happened",)))
-    assert isinstance(console.file, io.StringIO)
-    return console.file.getvalue()
 
 
 def standstill(job: JobState, running: list[str]) -> str:
@@ -63,7 +54,7 @@ def test_a_job_is_shown_from_look_to_look() -> None:
     looks.append(world.state)
     world.ends(JobStatus.PARTIAL)
     looks.append(world.state)
-    shown = [list(changes(JobView(before), JobView(after))) for before, after in pairwise(looks)]
+    shown = [list(verbose_events(JobView(before), JobView(after))) for before, after in pairwise(looks)]
     assert shown == [
         ["begins at commit c0ffee, 2 files"],
         ["generator a.py: done", "a.py done"],
@@ -74,7 +65,7 @@ def test_a_job_is_shown_from_look_to_look() -> None:
         ],
         ["job partial: 1 of 2 files done; b.py: generator: the model\\x1b[2J refused"],
     ]
-    assert list(changes(JobView(world.state), JobView(world.state))) == []
+    assert list(verbose_events(JobView(world.state), JobView(world.state))) == []
 
 
 def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
@@ -86,28 +77,16 @@ def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
     looks.append(world.state)
     world.send_back(task, "both changed f", Strategy.THREE_WAY)
     looks.append(world.state)
-    shown = [list(changes(JobView(before), JobView(after))) for before, after in pairwise(looks)]
+    shown = [list(verbose_events(JobView(before), JobView(after))) for before, after in pairwise(looks)]
     assert shown == [
         ["conflict on a.py: git merges it"],
         ["generator a.py: round 2: both changed f", "conflict on a.py: its author does it again"],
     ]
-    assert "0 changes, 1 conflict open" in status_line(JobView(world.state), world.now)
     world.writes(world.one(EditWork))
     world.ends(JobStatus.SUCCEEDED)
     lines = dict(summary(JobView(world.state), 0))
     assert lines["merged"] == "1 edit of files that others edited at once: 1 by the later agent"
     assert lines["conflicts"] == "1; failed tries: three_way 1"
-
-
-def test_progress_shows_where_everything_stands() -> None:
-    world = JobWorld(spec(pipeline=EDITS_ONLY))
-    world.imports("a.py", "b.py")
-    world.writes(world.one(EditWork))
-    shown = rendered(world.state, world.now + 2_000)
-    assert "running 2.0 s: 1/2 units, 1 change" in shown
-    assert "generate 1  done 1" in shown
-    assert "generator" in shown and "dispatched 1  done 1" in shown
-    assert "something happened" in shown
 
 
 def test_coding_agents_are_shown_at_work() -> None:
@@ -120,9 +99,8 @@ def test_coding_agents_are_shown_at_work() -> None:
         job, Observations({task_id: Activity(step="Edit a.py", files=("a.py",), cost_usd=0.125, tokens=9)})
     )
     line = "claude-code Add type hints: 1 file edited, $0.12: Edit a.py"
-    assert list(edits(before, look)) == [line]
-    assert list(edits(look, look)) == []
-    assert line in rendered(job, world.now, **look.observed.activities)
+    assert list(verbose_events(before, look)) == [line]
+    assert list(verbose_events(look, look)) == []
 
 
 def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
@@ -133,7 +111,9 @@ def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
         before.tasks[task.task_id], status=TaskStatus.DONE, result=Worked(summary="It is not.")
     )
     after = msgspec.structs.replace(before, tasks=before.tasks.updated({task.task_id: found}))
-    assert list(changes(JobView(before), JobView(after))) == ["codex Why is it slow?: done: It is not."]
+    assert list(verbose_events(JobView(before), JobView(after))) == [
+        "codex Why is it slow?: done: It is not."
+    ]
     assert dict(summary(JobView(after), 0))["answer"] == "Why is it slow?: It is not."
 
 
@@ -212,12 +192,11 @@ def test_delays_are_shown_as_they_come_a_line_for_each_cause() -> None:
     reasons = ("HTTP 503, next try in 3 s", "HTTP 503, next try in 9 s", "away")
     for task, reason in zip(world.waiting(), reasons, strict=True):
         world.delay(task, reason)
-    assert list(changes(JobView(before), JobView(world.state))) == [
+    assert list(verbose_events(JobView(before), JobView(world.state))) == [
         "generator a.py and 1 more: delayed: HTTP 503, next try in 3 s",
         "generator c.py: delayed: away",
     ]
-    assert list(changes(JobView(world.state), JobView(world.state))) == []
-    assert "generator: 2 tasks delayed: HTTP 503" in rendered(world.state, world.now)
+    assert list(verbose_events(JobView(world.state), JobView(world.state))) == []
     delayed, working = world.state, before
     assert standstill(delayed, ["generator"]).startswith("generator: 2 tasks delayed: HTTP 503")
     assert "None is seen of generator" in standstill(working, ["git"])
@@ -258,7 +237,7 @@ def test_what_is_spent_is_shown_beside_the_budget() -> None:
     assert told["spent"] == {"usd": 1.1, "tokens": 110, "seconds": 2.5, "calls": 2, "assumed_usd": 0}
     assert msgspec.to_builtins(told["budget"]) == {"usd": 5.0, "tokens": 1_000, "seconds": 0}
     shown = "$0.10 of $5.00, 10 of 1,000 tokens, $1.00 held for 1 unfinished call"
-    assert shown in rendered(world.state, world.now)
+    assert spending(JobView(world.state)) == "$0.10 of $5"
     assert dict(summary(JobView(world.state), 0))["spent"] == f"{shown}, in 2 calls"
 
 

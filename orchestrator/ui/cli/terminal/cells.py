@@ -1,0 +1,38 @@
+"""Fits untrusted text into the cells of a terminal."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from rich.cells import cell_len, set_cell_size
+
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.schemas.excerpts import without_colours
+
+_MAX_CHARS = 1_000
+"""More than any terminal shows in a line."""
+
+
+def one_line(text: str) -> str:
+    """Return a text as one line that can't steer a terminal."""
+    return plain(" ".join(without_colours(text[:_MAX_CHARS]).split()))
+
+
+def fitted(line: str, width: int) -> str:
+    """Pad or cut a line to a number of cells. A wide character takes two."""
+    if cell_len(line) > width:
+        line = f"{set_cell_size(line, max(0, width - 1)).rstrip()}…"
+    return set_cell_size(line, max(0, width))
+
+
+def told_apart(lines: Sequence[str], width: int) -> list[str]:
+    """Fit lines to a width. Those that would then look the same, as paths do, are cut in the middle."""
+    cut = Counter(fitted(line, width) for line in set(lines))
+    return [
+        fitted(line if cut[fitted(line, width)] == 1 else _without_middle(line, width), width)
+        for line in lines
+    ]
+
+
+def _without_middle(line: str, width: int) -> str:
+    end = set_cell_size(line[::-1], width // 2)[::-1].strip()
+    return fitted(line, width - cell_len(end)).rstrip() + end

@@ -1,0 +1,105 @@
+"""Formats what a running job needs of its user: answers, decisions, and the resolution of conflicts."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from rich.cells import cell_len
+from rich.console import Console
+from rich.text import Text
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.decisions import OpenDecision
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.sentences import sentence
+from codeconvoy.orchestrator.views.titles import short_goal, subject_of
+from codeconvoy.schemas.job.state import TaskStatus
+
+_INDENT = "  "
+_LEAST_LINES = 3
+"""A heading, a line of text, and a command."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """One thing that waits for the user. Its texts are not escaped."""
+
+    heading: str
+    paragraphs: Sequence[str]
+    commands: Sequence[str]
+    details: str
+    """The command that shows all of it."""
+    is_question: bool = False
+    """The end of the text matters most. Otherwise, the start of each paragraph does."""
+
+    def __str__(self) -> str:
+        """Return all of it, escaped."""
+        lines = (line for text in (*self.paragraphs, *self.commands) for line in text.splitlines())
+        return plain("\n".join((self.heading, *(f"{_INDENT}{line}".rstrip() for line in lines))))
+
+
+def requests_of(view: JobView) -> list[Request]:
+    """Return what a job waits for its user to do."""
+    found = list(map(request_of_decision, view.decisions))
+    for task_id, state in view.job.tasks.items():
+        if state.status is TaskStatus.ASKING and (question := state.question) is not None:
+            task, text = task_id[:SHORT_ID], tuple(filter(None, (question.preamble, question.text)))
+            heading, answer = f"The agent of “{subject_of(state.task)}” asks", f'convoy answer {task} "…"'
+            found.append(Request(heading, text, (answer,), f"convoy task show {task}", is_question=True))
+        elif awaits_resolution(state):
+            heading = f"“{subject_of(state.task)}” conflicts with other work"
+            show = f"convoy conflicts show {task_id[:SHORT_ID]}"
+            found.append(Request(heading, (sentence(state.reason),), (show,), show))
+    return found
+
+
+def request_of_decision(decision: OpenDecision) -> Request:
+    """Return both sides of a split vote, and the commands that decide it."""
+    task, subject = decision.task_id[:SHORT_ID], decision.path or short_goal(decision.goal)
+    earlier = [f"earlier, {decision.rejection}"] if decision.rejection else []
+    reply = [f"the author replied: {decision.reply}"] if decision.reply else []
+    show = f"convoy task show {task}"
+    return Request(
+        f"A new version of “{subject}” waits for you"
+        if earlier
+        else f"The reviewers disagree on “{subject}”",
+        (*earlier, *reply, *map(str, decision.ballots)),
+        (f"{show} --diff", f'convoy approve {task}, or convoy reject {task} "WHY"'),
+        show,
+    )
+
+
+def request_lines(requests: Sequence[Request], width: int, height: int) -> list[Text]:
+    """Return as much of the requests as fits into `height` lines. The first one gets the most room."""
+    lines: list[Text] = []
+    for number, request in enumerate(requests):
+        left, later = height - len(lines), len(requests) - number - 1
+        if number and left < _LEAST_LINES + len(request.commands) - 1 + bool(later):
+            more = f"… {counted(later + 1, 'other request')} for you: convoy status"
+            return [*lines, Text(more, "yellow")]
+        lines += _lines(request, width, max(left // 2, left - _LEAST_LINES * later))
+    return lines
+
+
+def _lines(request: Request, width: int, height: int) -> Iterator[Text]:
+    room, inner = max(1, height - 1 - len(request.commands)), max(1, width - len(_INDENT))
+    text = [line for paragraph in request.paragraphs for line in _wrapped(paragraph, inner)]
+    commands = list(request.commands)
+    if len(text) > room and request.is_question:
+        text = text[-room:]
+        commands[-1] += f"   (the start is cut: {request.details})"
+    elif len(text) > room:
+        text = [fitted(one_line(paragraph), inner).rstrip() for paragraph in request.paragraphs[-room:]]
+    heading = one_line(request.heading)
+    if cell_len(heading) > width:  # cut the goal, and keep the words after it
+        start, quote, end = heading.rpartition("”")
+        heading = fitted(start, width - len(quote + end)).rstrip() + quote + end
+    yield Text(heading, "bold yellow")
+    yield from (Text(_INDENT + line) for line in text)
+    yield from (Text(_INDENT + command, "bold") for command in commands)
+
+
+def _wrapped(paragraph: str, width: int) -> list[str]:
+    text = Text("\n".join(plain(line).expandtabs(4) for line in paragraph.splitlines() if line.strip()))
+    return [line.plain.rstrip() for line in text.wrap(Console(width=width), width, overflow="fold")]

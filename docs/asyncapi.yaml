@@ -595,7 +595,7 @@ components:
           type: string
           default: ''
         files:
-          description: Globs of the files to work on. One of files, tasks or planner is needed.
+          description: Globs of the files to work on. One of files, tasks, planner or until is needed.
           type: array
           items:
             type: string
@@ -782,6 +782,21 @@ components:
             runs in a sandbox on the files that a coding agent has changed.'
           type: string
           default: ''
+        until:
+          description: 'A shell command that lists problems: the finder. It makes the job a campaign, in which the
+            coding agents of `pipeline.generate` work until no problem is left.'
+          type: string
+          default: ''
+        pilot:
+          description: 'The number of tasks after which a campaign waits for a person''s approval; 0: it does not
+            wait.'
+          type: integer
+          default: 0
+        forbid_silencing:
+          description: A campaign's change never lands if it silences the finder, changes its settings or deletes
+            a file.
+          type: boolean
+          default: false
       required:
       - repository
       additionalProperties: false

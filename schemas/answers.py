@@ -68,3 +68,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     weakened: tuple[CheckFinding, ...] = ()
     """The ways in which the proposal weakens tests or the check, if it has landed or is sent back for
     that."""
+    misses_quota: bool = False
+    """See `CheckFailed.misses_quota`."""

@@ -1,5 +1,6 @@
 """Findings: the ways in which a change makes the check mean less than it did."""
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
@@ -12,6 +13,7 @@ MAX_NAMED = 50
 """Findings of one kind that a change names. One more finding counts the others."""
 REASON = "REASON"
 """The word with which an agent marks its reason for the findings."""
+_MORE = re.compile(r"(\d[\d,]*) more")
 
 
 class FindingKind(StrEnum):
@@ -57,6 +59,11 @@ class CheckFinding(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
     """The author's own words; empty if it gave none."""
 
+    @property
+    def silences(self) -> bool:
+        """Whether the finding is about a campaign's finder, instead of tests or the check."""
+        return self.kind in (FindingKind.SILENCED, FindingKind.FINDER, FindingKind.FILE_DELETED)
+
     def __str__(self) -> str:
         """Format the finding, such as `skipped: test_tax.py::test_rate`."""
         return f"{_LABELS[self.kind]}: {self.name}"
@@ -73,6 +80,12 @@ def for_record(findings: Iterable[CheckFinding], reason: str) -> tuple[CheckFind
             )
     more = ((kind, count - MAX_NAMED) for kind, count in counts.items() if count > MAX_NAMED)
     return (*named, *(CheckFinding(kind=kind, name=f"{count:,} more", reason=reason) for kind, count in more))
+
+
+def count_silenced(findings: Iterable[CheckFinding]) -> int:
+    """Return the number of places in which a finder was silenced, with those that are only counted."""
+    counts = (_MORE.fullmatch(one.name) for one in findings if one.silences)
+    return sum(int(more[1].replace(",", "")) if more else 1 for more in counts)
 
 
 def describe_findings(findings: Sequence[CheckFinding]) -> list[str]:

@@ -74,6 +74,8 @@ class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     """The end of the check's output."""
     cause: str = ""
     """The tests that fail, or the first error."""
+    misses_quota: bool = False
+    """A campaign's finder has sent the proposal back, not the check. `cause` is then the whole reason."""
 
 
 class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.HeadChecked"):

@@ -302,6 +302,12 @@ class WorkPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The length of the pause from now on. If the wait lasts longer, the worker reports it again."""
 
 
+class PilotApproved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PilotApproved"):
+    """A person lets a campaign go on after its pilot."""
+
+    by: str
+
+
 FactPayload = (
     JobSubmitted
     | CancelRequested

@@ -18,6 +18,8 @@ from codeconvoy.schemas.votes import PERSON
 
 TASK_SECONDS, CODING_AGENT_SECONDS = 600, 3_600
 """Default deadlines of a round."""
+CAMPAIGN_SECONDS = 365 * 86_400
+"""The default deadline of a campaign, which ends by its budget or its lack of progress instead."""
 MAX_PARALLEL = 1_000
 MAX_PRIORITY = 1_000
 DEFAULT_STRATEGIES = (Strategy.THREE_WAY, Strategy.STRUCTURAL, Strategy.REWORK, Strategy.HUMAN)
@@ -255,7 +257,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     goal: str = ""
     """The instruction for the agents. Not needed if each task has a goal of its own."""
     files: tuple[str, ...] = ()
-    """Globs of the files to work on. One of files, tasks or planner is needed."""
+    """Globs of the files to work on. One of files, tasks, planner or until is needed."""
     exclude: tuple[str, ...] = ()
     tasks: tuple[TaskSpec, ...] = ()
     planner: str = ""
@@ -313,6 +315,13 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     hooks: str = ""
     """The project's pre-commit hook: `pre-commit`, `husky`, `lefthook` or a shell command. It runs in a
     sandbox on the files that a coding agent has changed."""
+    until: str = ""
+    """A shell command that lists problems: the finder. It makes the job a campaign, in which the coding
+    agents of `pipeline.generate` work until no problem is left."""
+    pilot: int = 0
+    """The number of tasks after which a campaign waits for a person's approval; 0: it does not wait."""
+    forbid_silencing: bool = False
+    """A campaign's change never lands if it silences the finder, changes its settings or deletes a file."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:
@@ -320,7 +329,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         mode = JobMode.FILES if self.files or (self.planner and not self.plans_goals) else JobMode(0)
         for task in self.tasks:
             mode |= JobMode.FILES if task.path else JobMode.GOALS
-        return mode | JobMode.GOALS if self.plans_goals else mode
+        return mode | JobMode.GOALS if self.plans_goals or self.until else mode
 
     @property
     def round_seconds(self) -> int:
@@ -331,7 +340,12 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
 
 
 def complete(spec: JobSpec) -> JobSpec:
-    """Return the spec with a workspace: its own, or one derived from repository and ref."""
+    """Return the spec with a workspace: its own, or one derived from repository and ref.
+
+    By default a campaign waits for no person to resolve a conflict, since it hands the problems out again.
+    """
+    if spec.until and spec.strategies == DEFAULT_STRATEGIES:
+        spec = msgspec.structs.replace(spec, strategies=DEFAULT_STRATEGIES[:-1])
     if spec.workspace:
         return spec
     return msgspec.structs.replace(spec, workspace=workspace_for(spec.repository, spec.ref))

@@ -10,6 +10,7 @@ Contents are named as git names them: by the id of the blob and the mode.
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.events import Consistency, Entry, Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.gate_records import (
@@ -127,6 +128,8 @@ class Terms(_Record, frozen=True, kw_only=True):
     """The check has failed before this proposal. If that weakens tests, it is sent back."""
     was_questioned: bool = False
     """The task was sent back for weakened tests already, and is not sent back for that again."""
+    quota: Quota | None = None
+    """Set for the tasks of a campaign."""
 
 
 class Judged(_Record, frozen=True, kw_only=True):

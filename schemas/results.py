@@ -2,6 +2,7 @@
 
 import msgspec
 
+from codeconvoy.schemas.campaign_records import LeftProblem, Share
 from codeconvoy.schemas.job_spec import PullRequestSpec, TaskSpec
 from codeconvoy.schemas.votes import HeldProposal
 
@@ -195,4 +196,21 @@ class Asked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconv
     """The text of the agent's message before the question."""
 
 
-Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked
+class Found(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Found"):
+    """A campaign's finder has listed the problems of a snapshot."""
+
+    snapshot: int
+    count: int
+    shares: tuple[Share, ...] = ()
+    """The tasks to start."""
+    has_more: bool = False
+    """Further tasks could be made."""
+    resisting: int = 0
+    """The number of problems on which tasks have failed."""
+    examples: tuple[LeftProblem, ...] = ()
+    """The first problems, beginning with those."""
+    settled: tuple[str, ...] = ()
+    """The ids of the failed tasks whose problems are gone, or have had a later attempt."""
+
+
+Result = Worked | Reviewed | Tested | Checked | Planned | Imported | Published | Asked | Found

@@ -6,6 +6,7 @@ one snapshot of the workspace.
 
 import msgspec
 
+from codeconvoy.schemas.campaign_records import Demand, Finder
 from codeconvoy.schemas.events import Tried
 from codeconvoy.schemas.gate_records import GateSettings
 from codeconvoy.schemas.job_spec import OnMove, PullRequestSpec, StrategyOverride
@@ -153,6 +154,8 @@ class ImportWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The job's `pull_request`, whose rights are checked now."""
     protect: tuple[str, ...] = ()
     """The job's `protect`, whose links are followed now."""
+    needs_gate: bool = False
+    """The job is a campaign, so it can't join a workspace without a gate."""
 
 
 class RunWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RunWork"):
@@ -217,6 +220,15 @@ class GateWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """Offset of the queued record on `proposals`."""
 
 
+class FindWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FindWork"):
+    """Run a campaign's finder on the newest snapshot, and make tasks of its problems."""
+
+    finder: Finder
+    demand: Demand
+    published: int = UNKNOWN_SNAPSHOT
+    """The last change on the branch, if this is the last count. No earlier run may stand in for it."""
+
+
 Work = (
     EditWork
     | ReviewWork
@@ -232,6 +244,7 @@ Work = (
     | AddTestsWork
     | TrialWork
     | ReleaseWork
+    | FindWork
 )
 
 

@@ -50,7 +50,7 @@ class Preview:
     """Named paths that the commit does not have: they may be created."""
     skipped: tuple[Skipped, ...]
     tasks: tuple[TaskSpec, ...]
-    """The tasks of the first stage; empty if a planner makes them."""
+    """The tasks of the first stage; empty if a planner or a finder makes them."""
     names_workspace: bool = True
     """If false, the fleet chooses the workspace, and `spec` has only the name of the first one."""
 
@@ -72,8 +72,9 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
     source = open_source(spec.repository, spec.ref, cache)
     check_free(source, spec.branch or f"convoy/{spec.workspace}")
     selection = _select(spec, lambda paths: select(source, globs_of(spec), spec.exclude, paths))
-    tasks = () if spec.planner else _tasks(spec, selection, source.commit)
-    if not spec.planner and (bad := unplannable(tasks)) is not None:
+    is_listed = not (spec.planner or spec.until)
+    tasks = _tasks(spec, selection, source.commit) if is_listed else ()
+    if is_listed and (bad := unplannable(tasks)) is not None:
         raise bad
     files = tuple(file.path for file in selection.files)
     return Preview(

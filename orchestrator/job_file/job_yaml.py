@@ -16,7 +16,7 @@ from msgspec import inspect
 from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 
 MAX_BYTES = MAX_RECORD_BYTES // 2
@@ -67,6 +67,8 @@ def as_spec(raw: object) -> JobSpec:
         warn_deprecated(name)
     if isinstance(wanted := checked.get("pull_request"), bool):
         checked = {**checked, "pull_request": {} if wanted else None}
+    if checked.get("until"):
+        checked = {"deadline_seconds": CAMPAIGN_SECONDS, **checked}
     try:
         return msgspec.convert(checked, JobSpec)
     except msgspec.ValidationError as error:

@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.orchestrator.job_file.accept_checks import accept_problems
+from codeconvoy.orchestrator.job_file.campaigns import campaign_problems
 from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, parse
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
@@ -139,7 +140,7 @@ def check(spec: JobSpec, roles: Mapping[str, Role]) -> None:
 def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     """The roles that a job may ask, each once."""
     stages = spec.pipeline
-    edits = stages.generate if spec.files or spec.planner else ()
+    edits = stages.generate if spec.files or spec.planner or spec.until else ()
     planner = (spec.planner,) if spec.planner else ()
     tasks = (task.role for task in spec.tasks)
     judges = (*stages.review, *stages.test) if JobMode.FILES in spec.mode else ()
@@ -172,6 +173,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
             yield bad
     if not spec.goal.strip() and not (spec.tasks and all(task.goal.strip() for task in spec.tasks)):
         yield BadInput("goal", "it is empty", "Write what the agents should do")
+    yield from campaign_problems(spec, roles)
     yield from _work(spec)
     for i, task in enumerate(spec.tasks[:MAX_TASKS_PER_JOB]):
         yield from _task(task, f"tasks[{i}]", roles)
@@ -210,8 +212,8 @@ def check_reporting(check: str, report: str, recheck: str, directory: str) -> No
 
 
 def _work(spec: JobSpec) -> Iterator[BadInput]:
-    if not (spec.files or spec.tasks or spec.planner):
-        yield BadInput("files", "nothing to work on", "Set one of files, tasks or planner")
+    if not (spec.files or spec.tasks or spec.planner or spec.until):
+        yield BadInput("files", "nothing to work on", "Set one of files, tasks, planner or until")
     if spec.planner and spec.tasks:
         yield BadInput("planner", "tasks are set, too", "Leave out planner, or tasks")
     if len(spec.tasks) > MAX_TASKS_PER_JOB:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.views.campaign import CampaignView, campaign_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.gate import read_workspace
 from codeconvoy.orchestrator.views.left_work import job_commands
@@ -88,6 +89,11 @@ class JobView:
         return {
             role: {s.value: found[s] for s in TaskStatus if found[s]} for role, found in sorted(roles.items())
         }
+
+    @property
+    def campaign(self) -> CampaignView | None:
+        """The job's campaign; None if it has no finder."""
+        return campaign_of(self.job)
 
     # What the job waits for
 

@@ -3,6 +3,7 @@
 import msgspec
 
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.ends import ask_to_close, give_up
 from codeconvoy.schemas.job.gate import on_late_gate
@@ -42,11 +43,7 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
     job = step.job
     if not fact.task_id:
         if fact.round == 0 and job.status is JobStatus.RUNNING and 0 <= job.deadline <= timestamp:
-            if _waits_for_people(step):
-                step.change(passed=max(job.passed, job.deadline), deadline=step.no_deadline_yet)
-                return
-            reason = f"not done after {step.spec.deadline_seconds} s{_delays(step)}"
-            give_up(step, JobStatus.TIMED_OUT, reason)
+            _on_late_job(step)
         elif fact.round == job.closing.attempts and 0 <= job.closing.deadline <= timestamp:
             step.change(passed=max(job.passed, job.closing.deadline))
             ask_to_close(step)
@@ -81,6 +78,16 @@ def on_deadline(step: Step, fact: DeadlinePassed, timestamp: int) -> None:
         step.commands.append(Dispatch(msgspec.structs.replace(task_for_worker(state), is_last_call=True)))
     else:
         step.void(late)
+
+
+def _on_late_job(step: Step) -> None:
+    job, spec = step.job, step.spec
+    if job.campaign.pilot is Pilot.WAITING:
+        give_up(step, JobStatus.PARTIAL, f"nobody approved the pilot within {spec.human.deadline_seconds} s")
+    elif _waits_for_people(step):
+        step.change(passed=max(job.passed, job.deadline), deadline=step.no_deadline_yet)
+    else:
+        give_up(step, JobStatus.TIMED_OUT, f"not done after {spec.deadline_seconds} s{_delays(step)}")
 
 
 def _waits_for_people(step: Step) -> bool:

@@ -18,6 +18,8 @@ from collections.abc import Sequence
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.job.campaign.end import campaign_outcome, start_last_count
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.parts import NEVER
 from codeconvoy.schemas.job.publication import publication_failure, start_check, start_publication
@@ -35,7 +37,7 @@ from codeconvoy.schemas.tasks import RevertWork
 def end_if_over(step: Step) -> None:
     """Take the next step towards the end, if nothing is open."""
     job = step.job
-    if step.open_tasks or (job.ends_as is None and step.open_units):
+    if step.open_tasks or (job.ends_as is None and (step.open_units or job.campaign.pilot is Pilot.WAITING)):
         return
     if not job.is_closed:
         if job.closing.deadline == NEVER:
@@ -45,7 +47,7 @@ def end_if_over(step: Step) -> None:
     elif not start_check(step):
         if job.ends_as is None:
             step.ends(*_outcome(step))
-        if not start_publication(step):
+        if not (start_publication(step) or start_last_count(step)):
             _finish(step)
 
 
@@ -104,6 +106,8 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 
 def _outcome(step: Step) -> tuple[JobStatus, str]:
     """Return the status of a job whose units have all ended, with the most frequent cause of failures."""
+    if step.spec.until:  # the last count decides
+        return JobStatus.SUCCEEDED, ""
     units = list(step.units.values())
     failed = [unit for unit in units if unit.stage is Stage.FAILED]
     done = len(units) - len(failed)
@@ -150,7 +154,8 @@ def _finish(step: Step) -> None:
     assert job.ends_as is not None, "finished once the end is decided"
     published, status, reason = job.published, job.ends_as, job.reason
     if failure := publication_failure(step):
-        status, reason = JobStatus.FAILED, f"{reason}; {failure}"[: 2 * MAX_END_CHARS]
+        status, reason = JobStatus.FAILED, f"{reason}; {failure}".removeprefix("; ")[: 2 * MAX_END_CHARS]
+    status, reason = campaign_outcome(step, status, reason)
     finished = JobFinished(
         status=status,
         reason=reason,

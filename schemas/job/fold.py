@@ -16,6 +16,7 @@ reader of the log decides the same.
 from collections.abc import Callable
 
 from codeconvoy.schemas import budget
+from codeconvoy.schemas.job.campaign.tasks import run_campaign
 from codeconvoy.schemas.job.deadlines import current, on_deadline, on_delayed, on_dispatched, on_merge_begun
 from codeconvoy.schemas.job.ends import end_if_over, give_up, on_close_answered
 from codeconvoy.schemas.job.gate import on_queued, publish_landed
@@ -60,6 +61,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
     follow_needs,  # the tasks that it starts are work to do, so a question may stay open
     give_up_questions,  # only now is it known whether the job has anything else to do
     follow_needs,  # again, to skip the dependants of the tasks whose questions were given up
+    run_campaign,  # after all passes that end units, since it replaces them
     limit_agents,  # after all passes that dispatch to agents, since it holds their dispatches back
     publish_landed,  # after all passes that end units: if none is open, the job's end publishes
     end_if_over,  # last: it needs the final number of open tasks and units
@@ -69,7 +71,7 @@ PASSES: tuple[Callable[[Step], None], ...] = (
 
 def fold(job: JobState, fact: JobFact) -> tuple[JobState, tuple[Command, ...]]:
     """Return the job after one more fact, and the commands to carry out."""
-    step, payload = Step(job), fact.payload
+    step, payload = Step(job, fact.timestamp), fact.payload
     if isinstance(payload, CommandSubmitted) and (job.spec is None or job.ended):
         on_command(step, payload)  # it is answered, but must not create or change a job
         return job, tuple(step.commands)

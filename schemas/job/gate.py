@@ -6,6 +6,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, TaskEvent, TaskState
 from codeconvoy.schemas.job.step import Dispatch, Step
 from codeconvoy.schemas.job_facts import Queued
@@ -23,7 +24,7 @@ def wants_gate(spec: JobSpec) -> bool:
 def gate_settings(step: Step) -> GateSettings | None:
     """Return the gate that a job asks for, if any."""
     spec = step.spec
-    if not (step.job.gate.is_wanted and spec.check):
+    if not (step.job.gate.is_wanted and (spec.check or spec.until)):
         return None
     return GateSettings(
         prepare=spec.prepare,
@@ -83,6 +84,8 @@ def _ask_gate(step: Step, queued: Queued) -> None:
 def check_feedback(answer: Answer, *, is_final: bool) -> str:
     """Explain why the gate has sent a proposal back: to its author or, more briefly, to the job's user."""
     output = last_lines(answer.check_output, MAX_REASON_CHARS // 2) if is_final else answer.check_output
+    if answer.misses_quota:
+        return f"{answer.check_cause}\n{output}"
     cause = f" {answer.check_cause}" if answer.check_cause else ""
     return f"the check fails once this change is combined with all that has landed:{cause}\n{output}"
 
@@ -97,7 +100,8 @@ def conflict_advice(state: TaskState, answer: Answer) -> str:
 def publish_landed(step: Step) -> None:
     """Publish what has passed the gate, one task at a time. A job that is about to end publishes anyway."""
     job = step.job
-    if not job.gate.is_publish_due or job.ends_as is not None or not step.open_units:
+    goes_on = step.open_units or job.campaign.finding or job.campaign.pilot is Pilot.RUNNING
+    if not job.gate.is_publish_due or job.ends_as is not None or not goes_on:
         return
     if job.gate.publishing and step.tasks[job.gate.publishing].status.is_open:
         return

@@ -8,6 +8,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.campaign.tasks import begin_campaign
 from codeconvoy.schemas.job.gate import gate_settings, wants_gate
 from codeconvoy.schemas.job.needs import order_tasks
 from codeconvoy.schemas.job.parts import GateUse, Switches
@@ -85,6 +86,7 @@ def _import(
         chooses_workspace=chooses_workspace,
         prepare=spec.prepare if chooses_workspace else None,
         gate=gate_settings(step),
+        needs_gate=bool(spec.until),
         pull_request=None if spec.plan_only else spec.pull_request,
     )
     ordinal = int(step.job.imported is not None)
@@ -124,7 +126,10 @@ def _plan_or_begin(step: Step) -> None:
     assert result is not None, "the repository has been read"
     if step.job.ends_as is not None:
         return
-    if step.spec.planner and step.job.planned is None:
+    if step.spec.until:
+        if not start_preflight(step):
+            begin_campaign(step)
+    elif step.spec.planner and step.job.planned is None:
         if start_preflight(step):
             return
         roles = tuple(dict.fromkeys(step.spec.pipeline.generate))

@@ -5,6 +5,7 @@ import msgspec
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.schemas.job.campaign.tasks import on_found
 from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current
 from codeconvoy.schemas.job.earlier_votes import after_round
@@ -27,6 +28,7 @@ from codeconvoy.schemas.job_facts import (
 from codeconvoy.schemas.results import (
     Asked,
     Checked,
+    Found,
     Imported,
     Planned,
     Published,
@@ -94,8 +96,8 @@ def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
 
 
 def _count_cost(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:
-    """Add up what rounds have cost. Only a job with a budget has a ledger, but each pull request needs it."""
-    if step.spec.pull_request is None or fact.usage is None:
+    """Add up what rounds have cost. Pull requests and campaigns need that, also without a ledger."""
+    if (step.spec.pull_request is None and not step.spec.until) or fact.usage is None:
         return state
     author_usd = step.tasks[state.author].usd if state.author else 0.0
     if (usd := round_cost(state, fact.usage, author_usd)) is None:
@@ -162,6 +164,8 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
             on_imported(step, result)
         case Planned():
             on_planned(step, result)
+        case Found():
+            on_found(step, state, result)
         case Checked() if is_preflight(state.task.work):
             on_preflight(step, result)
         case Checked(executed=False, detail=detail):
@@ -189,7 +193,7 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     step.count(failed_checks=1)
     feedback = check_feedback(answer, is_final=not step.can_retry(state))
     if step.can_retry(state):
-        step.send_again(after_failed_check(state), feedback)
+        step.send_again(state if answer.misses_quota else after_failed_check(state), feedback)
     elif state.suspended_by is TaskEvent.NEEDS_PERSON and step.job.ends_as is None:
         step.ask_person(state, feedback)
     else:

@@ -18,6 +18,7 @@ from codeconvoy.schemas.deprecated.state_fields import WithMovedFields
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job import parts
+from codeconvoy.schemas.job.campaign.progress import Campaign
 from codeconvoy.schemas.job.delay_causes import Trouble
 from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued
 from codeconvoy.schemas.job_spec import JobSpec
@@ -387,7 +388,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     tally: Tally = Tally()
     ledger: Ledger = Ledger()
     usd: float = 0.0
-    """The cost that proposals have reported, if the job has a pull request. Failed rounds report none."""
+    """The cost that proposals have reported, for a pull request or a campaign. Failed rounds report none."""
     obstacles: Mapping[str, int] = {}
     """Causes that kept tests from running, with the number of runs."""
     prepare_runs: tuple[PrepareRun, ...] = ()
@@ -400,6 +401,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     inbox: parts.InboxState = parts.InboxState()
     pauses: parts.PauseState = parts.PauseState()
     closing: parts.Closing = parts.Closing()
+    campaign: Campaign = Campaign()
 
     def pause_reason(self, now: int) -> str:
         """Return why a worker waits at this time; empty if none does."""

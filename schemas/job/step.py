@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
+from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.globs import matches
@@ -83,7 +84,9 @@ Command = Dispatch | Propose | Say | AnswerSubmission | StartFollowUp
 class Step:
     """A mutable job, which exists only while one fact is folded."""
 
-    def __init__(self, job: JobState) -> None:
+    def __init__(self, job: JobState, timestamp: int = 0) -> None:
+        self.timestamp = timestamp
+        """The time of the fact, in milliseconds since the epoch."""
         self.before = job
         self.job = job
         """The job so far. Its tasks, units, deadlines and counts are out of date until `finish`."""
@@ -202,6 +205,7 @@ class Step:
         reads: tuple[str, ...] = (),
         earlier: RetriedTask | None = None,
         author: str = "",
+        quota: Quota | None = None,
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec, goal = self.spec, goal or self.spec.goal
@@ -215,6 +219,7 @@ class Step:
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
             protect=(*spec.protect, *(self.job.imported.protected if self.job.imported else ())),
+            quota=quota,
         )
         task = Task(
             task_id=task_id,

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.campaign.tasks import without_claims
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
@@ -108,7 +109,10 @@ def deliver_messages(step: Step) -> None:
             unit = step.units[state.unit]
             # A follow-up is new work, so it has all of its rounds again.
             extra_rounds = state.extra_rounds.updated(free=state.task.round)
-            step.send_again(replace(state, extra_rounds=extra_rounds), why=None)
+            step.send_again(
+                replace(without_claims(state) if state.changed else state, extra_rounds=extra_rounds),
+                why=None,
+            )
             step.put_unit(unit, stage=Stage.GENERATE, tasks=unit.authors, visits=unit.visits + 1, reason="")
 
 

@@ -8,6 +8,7 @@ written again.
 from collections.abc import Iterator
 from itertools import islice
 
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.parts import NEVER
 from codeconvoy.schemas.job.pauses import find_pause, next_beat, on_fleet_paused
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus, is_current
@@ -66,7 +67,8 @@ def due_facts(job: JobState, now: int) -> Iterator[TaskDispatched | DeadlinePass
     begin = max(now, job.passed)
     if job.own_deadline <= now:
         is_running = job.status is JobStatus.RUNNING
-        round_, seconds = (0, spec.deadline_seconds) if is_running else (job.closing.attempts, GRACE_SECONDS)
+        own = spec.human.deadline_seconds if job.campaign.pilot is Pilot.WAITING else spec.deadline_seconds
+        round_, seconds = (0, own) if is_running else (job.closing.attempts, GRACE_SECONDS)
         if job.own_deadline < 0:
             yield TaskDispatched(task_id="", round=round_, deadline=begin + 1000 * seconds)
         else:

@@ -19,9 +19,10 @@ def questioned(state: TaskState) -> TaskState:
 
 def weakening_feedback(answer: Answer) -> str:
     """Ask an author to restore the tests or the check."""
+    undo = "Undo that" if any(finding.silences for finding in answer.weakened) else "Restore them"
     return (
         f"{answer.reason}\n"
-        "Restore them, and correct the code instead. If the task really needs this, leave your edits as they "
+        f"{undo}, and correct the code instead. If the task really needs this, leave your edits as they "
         f"are, and end with a line that begins with '{REASON}:'. The user sees this list and that reason.\n"
         + "\n".join(f"- {finding}" for finding in answer.weakened)
     )

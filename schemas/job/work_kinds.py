@@ -104,6 +104,7 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
         failure=None,
         is_shared=True,
     ),
+    tasks.FindWork: WorkRules("find", results.Found, RUNNER_ROLE, runs_commands=True, is_essential=True),
     tasks.ImportWork: WorkRules("import", results.Imported, GIT_ROLE, is_essential=True),
     tasks.RevertWork: WorkRules("revert", results.Worked, GIT_ROLE, extra_rounds=3),
     tasks.PublishWork: WorkRules(
@@ -124,6 +125,8 @@ def kind_of(work: tasks.Work) -> WorkRules:
     match work:
         case tasks.CheckWork(is_preflight=True):
             return replace(kind, label="preflight", follows_close=False)
+        case tasks.FindWork(published=change) if change != results.UNKNOWN_SNAPSHOT:
+            return replace(kind, follows_close=True, survives_cancel=True)
         case tasks.ReviewWork(ballots=ballots) if ballots:
             return replace(kind, label="arbitration")
         case tasks.PublishWork(is_interim=True):  # the job publishes again at its end

@@ -5,7 +5,7 @@ So every replica, every rebuild and every audit agrees. The rules, in this order
 1. A round that was answered gets the same answer again. Of a closed job nothing lands: its rounds are void,
    but for the results of its check and of its publishing.
 2. `Void` ends a round. What is unsafe, too large or protected is refused. A proposal that weakens tests
-   after a failed check is sent back, once for each task.
+   after a failed check, or silences a campaign's finder, is sent back, once for each task.
 3. With strong consistency, a proposal is sent back if a file that its author had read has changed since.
 4. A proposal lands whole, as the next change, if every file that it edits holds what its author found there,
    or already what the author made of it. If its job has yet to accept it, it is held instead.
@@ -42,12 +42,17 @@ from codeconvoy.schemas.proposals import (
     Void,
     WorkspaceOpened,
 )
-from codeconvoy.schemas.results import Checked, Published, Reviewed, Tested
+from codeconvoy.schemas.results import Checked, Found, Published, Reviewed, Tested
 from codeconvoy.schemas.workspace import gate
 from codeconvoy.schemas.workspace.holding import must_hold
 from codeconvoy.schemas.workspace.path_names import Names, add_name, count_name, folded, levels
 from codeconvoy.schemas.workspace.proposal_checks import check_proposal
-from codeconvoy.schemas.workspace.protection import check_protected, must_explain
+from codeconvoy.schemas.workspace.protection import (
+    check_protected,
+    check_silencing,
+    must_explain,
+    silenced_names,
+)
 from codeconvoy.schemas.workspace.state import (
     NO_FILE,
     Base,
@@ -200,7 +205,7 @@ def _on_closed_job(
             return workspace, Verdict(closed, is_repeat=True)
         case Void():
             return workspace, Verdict(_void(workspace, payload), is_repeat=True)
-        case Proposed(edits=(), result=Checked() | Published()):
+        case Proposed(edits=(), result=Checked() | Published() | Found()):
             after = msgspec.structs.replace(workspace, published=_latest_publication(workspace, payload))
             return after, Verdict(_answer(workspace, AnswerKind.LANDED, ""))
         case _:
@@ -242,6 +247,7 @@ def _on_proposed(
     try:
         check_proposal(proposed, workspace)
         check_protected(proposed)
+        check_silencing(proposed)
         if proposed.extends is not None:  # conflicts are left to the author's task
             return _hold(workspace, record, known, offset)
         if must_explain(proposed):
@@ -265,7 +271,10 @@ def _question(
     workspace: Workspace, record: ProposalRecord, known: Round, proposed: Proposed
 ) -> tuple[Workspace, Verdict]:
     names = first_names([finding.name for finding in proposed.weakened], 5)
-    answer = _answer(workspace, AnswerKind.SENT_BACK, f"the check failed, and the change now weakens {names}")
+    reason = f"the check failed, and the change now weakens {names}"
+    if silenced := silenced_names(proposed):
+        reason = f"the change hides problems from the finder: {silenced}"
+    answer = _answer(workspace, AnswerKind.SENT_BACK, reason)
     merged = msgspec.structs.replace(known, conflict=None)
     return _settle(workspace, record, merged, msgspec.structs.replace(answer, weakened=proposed.weakened))
 
@@ -450,6 +459,8 @@ def _on_check_failed(
     answer = _answer(workspace, AnswerKind.SENT_BACK, f"the check fails with it on snapshot {failed.head}")
     merged = msgspec.structs.replace(known, conflict=None)
     answer = msgspec.structs.replace(answer, check_output=output, check_cause=failed.cause[:MAX_REASON_CHARS])
+    if failed.misses_quota:
+        answer = msgspec.structs.replace(answer, reason=answer.check_cause, misses_quota=True)
     return _settle(workspace, record, merged, answer)
 
 

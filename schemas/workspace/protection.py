@@ -37,8 +37,26 @@ def check_protected(proposed: Proposed) -> None:
         raise BadInput("protect", reason, "Leave these files as they were")
 
 
+def silenced_names(proposed: Proposed) -> str:
+    """List the ways in which a proposal silences a campaign's finder; empty if it has none."""
+    return first_names([str(one) for one in proposed.weakened if one.silences], _MAX_NAMED)
+
+
+def check_silencing(proposed: Proposed) -> None:
+    """Refuse a proposal that silences the finder of a campaign which forbids that.
+
+    Raises:
+        BadInput: names the places.
+    """
+    quota = proposed.terms.quota
+    if quota is not None and quota.forbids_silencing and (names := silenced_names(proposed)):
+        reason = f"the job forbids hiding problems from the finder: {names}"
+        raise BadInput("forbid_silencing", reason, "Undo that, and correct the code instead")
+
+
 def must_explain(proposed: Proposed) -> bool:
-    """Return whether a proposal goes back to its agent, because it weakens tests after a failed check."""
+    """Return whether a proposal goes back: it silences a finder, or weakens tests after a failed check."""
     terms, result = proposed.terms, proposed.result
     has_agent = proposed.role != PERSON and not (isinstance(result, Worked) and result.reverts)
-    return bool(proposed.weakened) and has_agent and terms.has_failed_check and not terms.was_questioned
+    is_suspect = any(terms.has_failed_check or one.silences for one in proposed.weakened)
+    return is_suspect and has_agent and not terms.was_questioned

@@ -26,9 +26,12 @@ from codeconvoy.workers.tasks.agents.contexts import ContextReader
 from codeconvoy.workers.tasks.agents.executor import AgentTasks
 from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.executor import RunnerTasks
+from codeconvoy.workers.tasks.checks.finder.executor import FinderTasks
+from codeconvoy.workers.tasks.checks.finder.runner import SandboxFinders
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.git.executor import GitTasks
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
@@ -111,8 +114,11 @@ class Handlers:
             held=HeldProposals(self.files, self.records),
         )
         checks = RecordedChecks(SandboxChecker(snapshots, preparations, outputs), self.writer, redact)
-        gate = Gate(self.files, self.records, checks, settings.gate_checks, snapshots)
-        return GateTasks(gate, self.workspaces, runner, self._agent_id, outputs)
+        finders = SandboxFinders(preparations)
+        quotas = QuotaRule(finders, snapshots, redact)
+        gate = Gate(self.files, self.records, checks, settings.gate_checks, snapshots, quotas)
+        gated = GateTasks(gate, self.workspaces, runner, self._agent_id, outputs)
+        return FinderTasks(finders, self.files, snapshots, outputs, gated, self._agent_id)
 
     def _agent_tasks(self, role: Role, chain: Chain) -> Executor:
         agent = make_agent(

@@ -4,8 +4,9 @@ from typing import TypeVar
 
 import msgspec
 
+from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed, Unmerged, Void
-from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Planned, Result, Worked
+from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Found, Planned, Result, Worked
 from codeconvoy.schemas.votes import MAX_BALLOT_CHARS
 from codeconvoy.workers.redact import Redact
 
@@ -32,6 +33,16 @@ def _redact_result(result: Result, redact: Redact) -> Result:
     if isinstance(result, Planned):
         tasks = tuple(msgspec.structs.replace(task, goal=redact(task.goal)) for task in result.tasks)
         return msgspec.structs.replace(result, tasks=tasks)
+    if isinstance(result, Found):
+        shares = tuple(
+            msgspec.structs.replace(one, problems=tuple(_redact_problem(p, redact) for p in one.problems))
+            for one in result.shares
+        )
+        examples = tuple(
+            msgspec.structs.replace(one, problem=_redact_problem(one.problem, redact))
+            for one in result.examples
+        )
+        return msgspec.structs.replace(result, shares=shares, examples=examples)
     if isinstance(result, Worked):
         # An answer is limited when it is read. Marks for secrets and for the cut can make it longer.
         return msgspec.structs.replace(
@@ -40,6 +51,11 @@ def _redact_result(result: Result, redact: Redact) -> Result:
             reply=clean_text(result.reply, redact, MAX_BALLOT_CHARS),
         )
     return _redact_words(result, redact)
+
+
+def _redact_problem(problem: Problem, redact: Redact) -> Problem:
+    text, detail = clean_text(problem.text, redact), clean_text(problem.detail, redact)
+    return msgspec.structs.replace(problem, text=text, detail=detail)
 
 
 def _redact_words(words: S, redact: Redact) -> S:

@@ -36,7 +36,7 @@ CONTINUED = "You have worked on this task before, and your copy of the project h
 def first_message(task: Task, work: EditWork, instructions: str) -> str:
     """Return the task, as the agent is given it."""
     parts = [instructions, task.goal, *map(str, task.answers), _scope(task, work), protection_notice(task)]
-    parts.append(services_message(task))
+    parts += [services_message(task), campaign_notice(task)]
     if task.directory:
         parts.append(
             f"You start in the folder {task.directory} of the repository, where the task was given. "
@@ -60,6 +60,19 @@ def protection_notice(task: Task) -> str:
     """Name the files that the job protects; empty if there are none."""
     globs = task.terms.protect
     return f"Don't create, change or delete files that match {listed(globs)}." if globs else ""
+
+
+def campaign_notice(task: Task) -> str:
+    """Explain the rules for a campaign's change; empty for other tasks."""
+    if (quota := task.terms.quota) is None:
+        return ""
+    consequence = "never lands" if quota.forbids_silencing else "is sent back, and reported to the user"
+    return (
+        "Other agents fix the other problems, so leave those alone. Line numbers may have moved. Your change "
+        "lands only if it fixes at least one of yours, and the total does not rise. Correct the code: a "
+        "change that adds comments which suppress problems, edits the tool's settings or deletes files "
+        f"{consequence}."
+    )
 
 
 def services_message(task: Task) -> str:

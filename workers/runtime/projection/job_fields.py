@@ -1,7 +1,7 @@
 """Lays out jobs as fields of a partition's hash in Redis.
 
     j:JOB           what there is one of, and how many tasks and units there are
-    o:JOB PART      the spec, what the import, the planner and git have answered, and the ledger
+    o:JOB PART      the spec, what the import, the planner and git have answered, the ledger, and a campaign
     k:JOB NUMBER    each task
     u:JOB NUMBER    each unit
     m:JOB TASK      a copy of the messages to a task, which its worker polls
@@ -16,6 +16,7 @@ import msgspec
 
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.errors import TornState
+from codeconvoy.schemas.job.campaign.progress import Campaign
 from codeconvoy.schemas.job.state import JobState, TaskState, Unit, restored
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.messages import UserMessage
@@ -30,6 +31,7 @@ _PARTS: Mapping[str, type[msgspec.Struct]] = {
     "planned": Planned,
     "published": Published,
     "ledger": Ledger,
+    "campaign": Campaign,
 }
 _APART = {*_PARTS, "tasks", "units", "deadlines"}
 """Fields of a job that have fields of their own in Redis, or follow from others."""

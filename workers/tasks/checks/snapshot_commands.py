@@ -4,7 +4,7 @@ import math
 import os
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Self
@@ -19,7 +19,7 @@ from codeconvoy.workers.isolation.sandbox.causes import find_cause, shorten, wit
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome, not_executed, run
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS, Limits
-from codeconvoy.workers.isolation.sandbox.sandbox import Stdio
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, Stdio
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 
 OUTPUT_CHARS = 8_000
@@ -36,6 +36,8 @@ class SnapshotCommands:
     setup: CheckSetup = field(default_factory=CheckSetup)
     log: CommandLog = field(default_factory=CommandLog)
     """Receives the whole output of `prepare` and the commands."""
+    take_files: Callable[[Sandbox], Awaitable[None]] | None = None
+    """Reads what a command has written, before its sandbox is removed."""
 
     def with_setup(self, **changes: Any) -> Self:
         """Return a copy in which some fields of the setup are replaced."""
@@ -101,13 +103,19 @@ class SnapshotCommands:
         warm.describe(self.log)
         prepared = warm.files
         limits = limits_on(tree, seconds)
+
+        async def collect(sandbox: Sandbox, was_killed: bool) -> None:
+            if self.take_files is not None:
+                await self.take_files(sandbox)
+            await warm.keep(command, sandbox, was_killed)
+
         return await run(
             _with_arguments(command, arguments) if arguments else command,
             None,
             prepared.add_room(limits) if prepared else limits,
             read_only=tree.shared,
             install=partial(fill_sandbox, tree, prepared),
-            collect=None if stdio or arguments else partial(warm.keep, command),
+            collect=None if stdio or arguments else collect,
             policy=self.preparations.policy.for_project(tree.clone),
             tests=tests,
             directory=setup.directory,

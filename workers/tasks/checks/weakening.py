@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from codeconvoy.schemas.campaign_records import Finder
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
@@ -16,16 +17,24 @@ from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.judge import Judgement, judge_files
+from codeconvoy.workers.weakening.silencing import find_silencing
 
 
-def judge_edits_of(tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup) -> Judgement:
-    """Judge some edits of a snapshot. Reads files."""
+def judge_edits_of(
+    tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup, finder: Finder | None = None
+) -> Judgement:
+    """Judge some edits of a snapshot. With a campaign's `finder`, also find what silences it. Reads files."""
 
     def content(entry: Entry | None) -> bytes | None:
         return None if entry is None else tree.contents.read(entry.blob)
 
+    def read(path: str) -> bytes | None:
+        return content(tree.files.get(path))
+
     files = [EditedFile(edit.path, content(edit.before), edit.content) for edit in edits]
-    return judge_files(files, setup.check, setup.directory, lambda path: content(tree.files.get(path)))
+    judgement = judge_files(files, setup.check, setup.directory, read)
+    silenced = find_silencing(files, finder.command, finder.directory, read) if finder else []
+    return Judgement(judgement.tests, [*judgement.check, *silenced])
 
 
 async def judge_answer(context: Context, proposed: Proposed, check: str) -> Proposed:

@@ -76,6 +76,8 @@ async def _continue(
     if work.branch and tip is not None and not contains(source.repo, source.commit, tip):
         # A new workspace would have to overwrite the commits of the branch that the job names.
         return await enter_workspace(access, task, work, source, asked)
+    if work.needs_gate and view.base.gate is None:
+        return f"a campaign needs a gate, and {view.base.branch} has none"
     lineage = await access.lineage(view, source)
     over = await asyncio.to_thread(why_over, source.repo, view.base, lineage, tip, source.commit)
     if not over and view.published is not None and view.published.red_branch:

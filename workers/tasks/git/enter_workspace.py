@@ -71,7 +71,8 @@ async def enter_workspace(
     start = _describe_start(before, work, branch, asked.ref)
     if work.gate is not None and view.base.gate is None:
         start += "; its workspace was opened without a gate, so the check runs only at the end"
-    elif work.gate is not None and work.gate != view.base.gate:
+    # A campaign without a check of its own leaves the settings of the workspace's check as they are.
+    elif work.gate is not None and work.gate != view.base.gate and work.check == view.base.check:
         await access.writer.append(access.writer.ownerless(name, "", GateConfigured(settings=work.gate)))
     if conflict:
         start += f"; the branch's new commits are left out until `convoy conflicts` resolves: {conflict}"
@@ -165,6 +166,8 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
     for field, asked, has in (("branch", work.branch, base.branch), ("check", work.check, base.check)):
         if asked and asked != has:
             raise BadInput(field, f"{asked!a} differs from {has!a}, which workspace {view.name!a} has", _OWN)
+    if work.needs_gate and base.gate is None:
+        raise BadInput("until", f"a campaign needs a gate, and workspace {view.name!a} has none", _OWN)
     if not contains(source.repo, source.commit, base.commit):
         reason = (
             f"{work.ref!a} no longer contains {base.commit[:12]}, which workspace {view.name!a} began with"

@@ -41,7 +41,8 @@ class WeakeningNotes:
 
     async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
         """Return the proposal of these edits with its findings."""
-        judgement = await asyncio.to_thread(judge_edits_of, self.run.checkout.tree, edits, setup)
+        finder = quota.finder if (quota := self.run.task.terms.quota) else None
+        judgement = await asyncio.to_thread(judge_edits_of, self.run.checkout.tree, edits, setup, finder)
         if self.has_failed_check:
             proposed = replace(proposed, terms=replace(proposed.terms, has_failed_check=True))
         return with_findings(proposed, judgement, self.reason)

@@ -27,6 +27,7 @@ from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceVie
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
+from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.gate.search import (
     BlameFirst,
@@ -57,9 +58,10 @@ class Gate:
         checks: RecordedChecks,
         width: int = 1,
         snapshots: Snapshots | None = None,
+        quotas: QuotaRule | None = None,
     ) -> None:
         """`width` checks run at once for one workspace. Only with `snapshots` are weakened tests found."""
-        self._snapshots = snapshots
+        self._snapshots, self._quotas = snapshots, quotas
         self._files, self._records, self._checks, self._width = files, records, checks, width
         self._workspaces, self._writer = files.workspaces, checks.writer
         self._memories = LRUCache[str, CheckMemory](MAX_REMEMBERED)
@@ -130,7 +132,7 @@ class Gate:
     async def _step(self, head: WorkspaceView) -> None:
         stack, conflicting = await stack_queue(self._files, self._records, head, max(BATCH_SIZE, self._width))
         await self._write(conflicting)
-        if not stack.items:
+        if not (stack := await self._within_quotas(stack)).items:
             return
         memory = await self._memory_of(stack)
         while True:
@@ -140,8 +142,13 @@ class Gate:
                 head = replace(head, gate=after_check(head.gate, head.changes, has_passed=is_green))
             match next_move(evidence):
                 case LandBatch(size=size, basis=basis):
-                    await self._land(stack, memory, size, basis)
-                    return
+                    # The finder has seen the whole stack, but perhaps not this part of it.
+                    stack = await self._within_quotas(stack, size)
+                    if len(stack.items) >= size:
+                        await self._land(stack, memory, size, basis)
+                        return
+                    if not stack.items:
+                        return
                 case BlameFirst() as blame:
                     await self._reject_first(stack, blame)
                     memory.reject_first()
@@ -149,6 +156,16 @@ class Gate:
                 case RunChecks() as move:
                     if not await self._run_while_current(stack, memory, move):
                         return
+
+    async def _within_quotas(self, stack: Stack, size: int | None = None) -> Stack:
+        """Cut a stack off before a campaign's change, among the first `size`, that misses its quota."""
+        if self._quotas is None:
+            return stack
+        items = stack.items[:size]
+        passed, returned = await self._quotas.screen(replace(stack, items=items))
+        if returned is not None and not passed:
+            await self._write([returned])
+        return stack if passed == len(items) else replace(stack, items=items[:passed])
 
     async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""

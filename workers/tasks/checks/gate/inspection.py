@@ -92,7 +92,9 @@ class Inspection:
             proposed.terms, has_failed_check=proposed.terms.has_failed_check or evades
         )
         named = (msgspec.structs.replace(one, name=self.checks.redact(one.name)) for one in findings)
-        return msgspec.structs.replace(proposed, weakened=for_record(named, proposed.reason), terms=terms)
+        silenced = tuple(one for one in proposed.weakened if one.silences)  # found before it was proposed
+        weakened = for_record(named, proposed.reason) + silenced
+        return msgspec.structs.replace(proposed, weakened=weakened, terms=terms)
 
     async def _without_idle_skips(self, diff: TestDiff, prefix: int) -> TestDiff:
         if not self._settings.check_report:

@@ -1,0 +1,48 @@
+"""Makes a campaign of a job with one goal, and checks the fields of a campaign."""
+
+from collections.abc import Iterator, Mapping
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
+from codeconvoy.schemas.roles import Role
+
+MAX_PILOT = 100
+MAX_FINDER_CHARS, MAX_GOAL_CHARS = 4_000, 100_000
+"""Each task of a campaign carries both, beside its problems."""
+
+
+def as_campaign(spec: JobSpec, until: str, agents: tuple[str, ...]) -> JobSpec:
+    """Return a job whose agents work towards its goal until a command lists no problem."""
+    pipeline = replace(spec.pipeline, generate=tuple(dict.fromkeys(agents)))
+    return replace(spec, tasks=(), until=until, pipeline=pipeline, deadline_seconds=CAMPAIGN_SECONDS)
+
+
+def campaign_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """Yield the fields of a job that don't fit a campaign, or that need one."""
+    if not spec.until:
+        for field in filter(lambda name: getattr(spec, name), ("pilot", "forbid_silencing")):
+            yield BadInput(field, "the job is no campaign", f"Set until, or leave out {field}")
+        return
+    if not spec.until.strip():
+        yield BadInput("until", "it is empty", "Give a command that lists problems, such as `ruff check`")
+    for field, text, limit in (("until", spec.until, MAX_FINDER_CHARS), ("goal", spec.goal, MAX_GOAL_CHARS)):
+        if len(text) > limit:
+            reason = f"it has {len(text):,} characters, more than {limit:,}"
+            yield BadInput(field, reason, "Move it into a file of the repository, and name that")
+    for field in filter(lambda name: getattr(spec, name), ("files", "exclude", "tasks", "planner")):
+        yield BadInput(field, "a campaign's tasks come from its finder", f"Leave out {field}, or until")
+    if not spec.gate:
+        yield BadInput("gate", "a campaign needs the gate, which runs its finder", "Leave the gate on")
+    if not 0 <= spec.pilot <= MAX_PILOT:
+        yield BadInput("pilot", f"{spec.pilot} is out of range", f"Use 0 to {MAX_PILOT}")
+    coding = ", ".join(sorted(role.name for role in roles.values() if not role.needs_path))
+    remedy = f"Name a coding agent: {coding or 'none yet'}"
+    if not spec.pipeline.generate:
+        yield BadInput("pipeline.generate", "no role fixes the problems", remedy)
+    for i, name in enumerate(spec.pipeline.generate):
+        if name in roles and roles[name].needs_path:
+            yield BadInput(
+                f"pipeline.generate[{i}]", f"role {name!r} only edits files that are named", remedy
+            )

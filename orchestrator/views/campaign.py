@@ -1,0 +1,104 @@
+"""A campaign, as every front end shows it: the falling count, its cost, the forecast, and what resists."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import ceil
+
+from codeconvoy.schemas.findings import CheckFinding, count_silenced
+from codeconvoy.schemas.job.campaign.goals import why_unfixed
+from codeconvoy.schemas.job.campaign.progress import CountPoint, Pilot, agents_of
+from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.problems import Problem
+
+
+@dataclass(frozen=True, slots=True)
+class Forecast:
+    """What the remaining problems take, if they are like those that are fixed."""
+
+    usd: float
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class Resisted:
+    """A problem on which a task has failed."""
+
+    problem: Problem
+    task_id: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class Silenced:
+    """A place in which a landed change hides problems instead of fixing them."""
+
+    task_id: str
+    finding: CheckFinding
+
+
+@dataclass(frozen=True, slots=True)
+class CampaignView:
+    """A campaign at one moment."""
+
+    finder: str
+    pilot: Pilot
+    curve: Sequence[CountPoint]
+    """The count over time, in at most 200 points. Empty until the finder has answered."""
+    start: int
+    left: int
+    usd_per_problem: float | None
+    """None until the count has fallen."""
+    forecast: Forecast | None
+    """None until the count has fallen, and if no problem is left."""
+    resisting: int
+    """The number of problems on which tasks have failed."""
+    resisted: Sequence[Resisted]
+    """The first of those."""
+    silenced: Sequence[Silenced]
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether the finder has answered. Until then `start` and `left` mean nothing."""
+        return bool(self.curve)
+
+    @property
+    def silenced_count(self) -> int:
+        """The number of silenced places, including those that a large change only counts."""
+        return count_silenced(one.finding for one in self.silenced)
+
+
+def campaign_of(job: JobState) -> CampaignView | None:
+    """Return the view of a job's campaign; None if it is an ordinary job."""
+    spec, campaign = job.spec, job.campaign
+    if spec is None or not spec.until:
+        return None
+    gone = max((point.left for point in campaign.curve), default=0) - campaign.left
+    price = job_cost(job, job.usd) / gone if gone else None
+    forecast = None
+    if price is not None and campaign.left and campaign.seen_ended:
+        tasks = ceil(campaign.left * campaign.seen_ended / gone)
+        seconds = campaign.task_ms / 1000 / campaign.ended * ceil(tasks / agents_of(spec))
+        forecast = Forecast(price * campaign.left, seconds)
+    return CampaignView(
+        finder=spec.until,
+        # A campaign that has ended waits for nobody.
+        pilot=Pilot.RUNNING if campaign.pilot is Pilot.WAITING and job.ends_as else campaign.pilot,
+        curve=campaign.curve,
+        start=campaign.start,
+        left=campaign.left,
+        usd_per_problem=price,
+        forecast=forecast,
+        resisting=campaign.resisting,
+        resisted=[
+            Resisted(one.problem, one.task_id, why_unfixed(job.tasks[one.task_id]))
+            for one in campaign.examples
+            if one.task_id in job.tasks
+        ],
+        silenced=[
+            Silenced(task_id, finding)
+            for task_id, state in job.tasks.items()
+            for finding in state.weakened
+            if finding.silences
+        ],
+    )

@@ -1,0 +1,83 @@
+"""The records of a campaign: a job whose tasks are made of the problems that a command lists.
+
+No record holds all problems. A worker runs the finder, and answers with their number and the next few tasks.
+Other problems appear only as digests.
+"""
+
+import msgspec
+
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.schemas.services import ServiceSpec
+
+MAX_PROBLEMS = 200_000
+"""Problems that one run of a finder may list."""
+
+
+class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Base of a campaign's records: immutable, by keyword only."""
+
+
+class Finder(_Record, frozen=True, kw_only=True):
+    """The command that lists a campaign's problems, and where it runs."""
+
+    command: str
+    prepare: str = ""
+    directory: str = ""
+    services: dict[str, ServiceSpec] = {}
+
+
+class Quota(_Record, frozen=True, kw_only=True):
+    """What the gate requires of a campaign's change: it fixes one of its problems, and the count falls."""
+
+    finder: Finder
+    claims: tuple[int, ...] = ()
+    """Digests of the identities of the task's problems, or of their common message. Empty: it has none."""
+    forbids_silencing: bool = False
+
+
+class Attempt(_Record, frozen=True, kw_only=True):
+    """The problems that a task was given."""
+
+    task_id: str
+    keys: tuple[int, ...]
+    """A digest of each problem. Equal problems of a file are numbered, so their keys differ."""
+    number: int = 1
+    """Counts the tasks that have had these problems without landing a change, including this one."""
+
+
+class Share(_Record, frozen=True, kw_only=True):
+    """The problems of one task."""
+
+    problems: tuple[Problem, ...]
+    claims: tuple[int, ...]
+    """See `Quota.claims`."""
+    keys: tuple[int, ...] = ()
+    """See `Attempt.keys`."""
+    equal: int = 0
+    """The number of problems with one message, if the task is to find their cause. It gets only examples."""
+    attempt: int = 1
+    follows: str = ""
+    """The id of the last task that has failed on these problems."""
+
+
+class Demand(_Record, frozen=True, kw_only=True):
+    """The tasks that a campaign can start now, and the problems that they must not get."""
+
+    tasks: int = 0
+    claims: tuple[int, ...] = ()
+    """The claims of the open tasks."""
+    failed: tuple[Attempt, ...] = ()
+    """The attempts that have landed nothing, the oldest first."""
+    max_attempts: int = 2
+    causes: tuple[int, ...] = ()
+    """Digests of the messages whose common cause was looked for."""
+    start: int = 0
+    """The number of problems when the campaign began, which decides the size of its tasks; 0: unknown."""
+
+
+class LeftProblem(_Record, frozen=True, kw_only=True):
+    """A problem that is not fixed yet."""
+
+    problem: Problem
+    task_id: str = ""
+    """The last task that has failed on it; empty if none has."""

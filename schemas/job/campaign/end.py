@@ -1,0 +1,63 @@
+"""The end of a campaign. It has succeeded only if a fresh run of its finder on the branch lists nothing."""
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.findings import count_silenced
+from codeconvoy.schemas.job.campaign.goals import count_of, why_unfixed
+from codeconvoy.schemas.job.campaign.tasks import demand_of, finder_of, why_stopped
+from codeconvoy.schemas.job.state import RUNNER_ROLE
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.results import Found
+from codeconvoy.schemas.tasks import FindWork
+
+_COUNTED_ENDS = (JobStatus.SUCCEEDED, JobStatus.PARTIAL, JobStatus.BUDGET_EXHAUSTED)
+"""A campaign that was cancelled, timed out or failed ends without a further run of its finder."""
+
+
+def start_last_count(step: Step) -> bool:
+    """Run the finder on what was published, if that is due. Return whether the job has to wait for it."""
+    job, task_id = step.job, _last_count_id(step)
+    if not job.campaign.curve or job.published is None or task_id in step.tasks:
+        return False
+    if job.ends_as not in _COUNTED_ENDS or job.is_cancel_requested:
+        return False
+    work = FindWork(finder=finder_of(step.spec), demand=demand_of(step, 0), published=job.published.change)
+    step.send_to_service(task_id, work)
+    return True
+
+
+def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobStatus, str]:
+    """Return how a campaign ends, given the status and the reason that an ordinary job would have."""
+    campaign, last = step.job.campaign, step.tasks.get(_last_count_id(step))
+    if not campaign.curve:
+        return status, reason
+    if last is not None and not isinstance(last.result, Found):
+        return JobStatus.FAILED, f"the problems on the branch were not counted: {last.reason}"
+    if status is JobStatus.SUCCEEDED and last is None:
+        return JobStatus.CANCELLED, "cancelled before the problems on the branch were counted"
+    if status is JobStatus.SUCCEEDED and campaign.left:
+        status, reason = JobStatus.PARTIAL, _why_left(step)
+    if not campaign.start and not campaign.left:
+        return status, reason or "the finder lists no problem"
+    counts = f"{campaign.left:,} of {count_of(campaign.start)} left"
+    if campaign.left > campaign.start:
+        counts = f"{count_of(campaign.left)} left, after {campaign.start:,} at the start"
+    silenced = count_silenced(one for state in step.tasks.values() for one in state.weakened)
+    parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), reason)
+    status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status
+    return status, "; ".join(filter(None, parts))
+
+
+def _why_left(step: Step) -> str:
+    campaign = step.job.campaign
+    stopped = why_stopped(step.spec, campaign)
+    first = next((one for one in campaign.examples if one.task_id in step.tasks), None)
+    if first is None:
+        return stopped or "the finder lists them on the branch, though its last run before did not"
+    why = " ".join(why_unfixed(step.tasks[first.task_id]).split())[:MAX_CAUSE_CHARS]
+    return "; ".join(filter(None, (stopped, f"{first.problem.path or first.problem.text}: {why}")))
+
+
+def _last_count_id(step: Step) -> str:
+    return ids.task_id(step.job.job_id, "last count", RUNNER_ROLE, "")

@@ -1,0 +1,42 @@
+"""Words the goal of a campaign's task. Its first line is also the title of the task's commit."""
+
+from codeconvoy.schemas.campaign_records import Share
+from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import Worked
+
+
+def count_of(number: int, noun: str = "problem") -> str:
+    """Return a number with its noun, such as `1,200 problems`."""
+    return f"{number:,} {noun}{'s' * (number != 1)}"
+
+
+def title_of(share: Share) -> str:
+    """Name the work of a share in one line."""
+    if share.equal:
+        return f"Fix the cause of {share.equal:,} times {share.problems[0].text!r}"
+    first, *others = dict.fromkeys(problem.path for problem in share.problems)
+    place = f" in {first}" if first else ""
+    more = f" and {count_of(len(others), 'more file')}" if others else ""
+    return f"Fix {count_of(len(share.problems))}{place}{more}"
+
+
+def goal_of(spec: JobSpec, share: Share, earlier: TaskState | None) -> str:
+    """Return the goal of a share's task. `earlier` is the task that has failed on its problems."""
+    if share.equal:
+        heading = (
+            f"`{spec.until}` reports one message {share.equal:,} times, which may have one cause. If so, fix "
+            "that cause. If not, fix only these examples:"
+        )
+    else:
+        heading = f"Fix these problems, which `{spec.until}` reports:"
+    listed = "\n".join((heading, *(f"- {problem}" for problem in share.problems)))
+    failure = f"An earlier attempt has failed: {why_unfixed(earlier)[:MAX_CAUSE_CHARS]}" if earlier else ""
+    return "\n\n".join(filter(None, (title_of(share), spec.goal.strip(), listed, failure)))
+
+
+def why_unfixed(state: TaskState) -> str:
+    """Return why a task has ended without a change."""
+    answer = state.result.summary.strip() if isinstance(state.result, Worked) else ""
+    return state.reason or ("its agent changed nothing" + (f", and said: {answer}" if answer else ""))

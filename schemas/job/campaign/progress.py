@@ -1,0 +1,103 @@
+"""The state of a campaign. Its size depends on the open and the failed tasks, not on those that are done."""
+
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.campaign_records import Attempt, LeftProblem
+from codeconvoy.schemas.job.parts import Part
+from codeconvoy.schemas.job_spec import JobSpec
+
+MAX_POINTS = 200
+DEFAULT_AGENTS = 4
+"""Agents of each role that work at once, unless the job sets `parallel`. A worker runs as many by default."""
+
+
+class Pilot(StrEnum):
+    """The stage of a campaign's pilot."""
+
+    NONE = "none"
+    RUNNING = "running"
+    WAITING = "waiting"
+    """Its tasks have ended, and no further one starts until a person approves."""
+    APPROVED = "approved"
+
+
+class CountPoint(msgspec.Struct, frozen=True):
+    """The number of problems at one time."""
+
+    at: int
+    """Milliseconds since the epoch."""
+    left: int
+
+
+class OpenShare(Part, frozen=True, kw_only=True):
+    """A campaign's task whose unit has not ended."""
+
+    attempt: Attempt
+    since: int
+    """The time of its start, in milliseconds on a clock that stands still while the job is paused."""
+
+
+class Campaign(Part, frozen=True, kw_only=True):
+    """The progress of a campaign. The rules are in `tasks` and `end`."""
+
+    pilot: Pilot = Pilot.NONE
+    curve: tuple[CountPoint, ...] = ()
+    """The first count, the latest one, and some between them. Empty until the finder has answered."""
+    examples: tuple[LeftProblem, ...] = ()
+    """The first problems of the latest count, beginning with those on which tasks have failed."""
+    resisting: int = 0
+    """The number of problems of the latest count on which tasks have failed."""
+    has_more: bool = True
+    """The latest run of the finder has left problems that could be handed out."""
+
+    finding: str = ""
+    """The id of the open task that runs the finder."""
+    seen_ended: int = 0
+    seen_changes: int = 0
+    """`ended`, and the job's changes, when the finder was last asked."""
+
+    open: tuple[OpenShare, ...] = ()
+    failed: tuple[Attempt, ...] = ()
+    """The attempts that have landed nothing, while some of their problems are left."""
+    causes: tuple[int, ...] = ()
+    """See `Demand.causes`."""
+    started: int = 0
+    ended: int = 0
+    """The numbers of tasks that have started and ended."""
+    ended_at_fall: int = 0
+    """The number of tasks that had ended when the count last fell."""
+    task_ms: int = 0
+    """The durations of the ended tasks, added up. No rule of the fold reads it."""
+
+    @property
+    def start(self) -> int:
+        """The first number of problems."""
+        return self.curve[0].left if self.curve else 0
+
+    @property
+    def left(self) -> int:
+        """The latest number of problems."""
+        return self.curve[-1].left if self.curve else 0
+
+    @property
+    def idle_tasks(self) -> int:
+        """The number of tasks that are known to have ended since the count last fell."""
+        return self.seen_ended - self.ended_at_fall
+
+
+def agents_of(spec: JobSpec) -> int:
+    """Return the number of agents that work for a campaign at once."""
+    return spec.parallel or DEFAULT_AGENTS * len(spec.pipeline.generate)
+
+
+def with_point(curve: tuple[CountPoint, ...], point: CountPoint) -> tuple[CountPoint, ...]:
+    """Add a count to a curve. If that is full, the point whose neighbours are closest in time is dropped."""
+    if curve and curve[-1].left == point.left:
+        return curve
+    curve = (*curve, point)
+    if len(curve) <= MAX_POINTS:
+        return curve
+    dropped = min(range(1, len(curve) - 1), key=lambda n: curve[n + 1].at - curve[n - 1].at)
+    return curve[:dropped] + curve[dropped + 1 :]

@@ -1,0 +1,205 @@
+"""Starts a campaign's tasks as agents become free.
+
+The job keeps no backlog. Whenever a task has ended or an agent is free, it asks a worker to run the finder on
+the head, and to cut as many tasks as can start now. So a problem that others have fixed is not handed out,
+and one that a task has left is found again, however that task has ended.
+"""
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.campaign_records import Attempt, Demand, Finder, Quota, Share
+from codeconvoy.schemas.job.campaign.goals import count_of, goal_of
+from codeconvoy.schemas.job.campaign.progress import (
+    Campaign,
+    CountPoint,
+    OpenShare,
+    Pilot,
+    agents_of,
+    with_point,
+)
+from codeconvoy.schemas.job.stages import GOAL
+from codeconvoy.schemas.job.state import RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
+from codeconvoy.schemas.job.step import Step
+from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.results import Found
+from codeconvoy.schemas.tasks import EditWork, FindWork
+
+MAX_TASKS = 20_000
+"""Tasks of one campaign. Larger campaigns get larger tasks, so this suffices for `MAX_PROBLEMS`."""
+MAX_KEYS = 20_000
+"""Problems of the open tasks, and as many of the failed ones. Their digests travel in one record."""
+IDLE_TASKS = 20
+"""Tasks that may end without a fall of the count, besides two for each agent."""
+MIN_ATTEMPTS, MAX_ATTEMPTS = 2, 3
+"""Tasks that may fail on one problem. Within these bounds, each of the campaign's roles gets a turn."""
+_WITHOUT_AGENT = (TaskStatus.QUEUED, TaskStatus.HELD, TaskStatus.HUMAN, TaskStatus.ASKING)
+
+
+def finder_of(spec: JobSpec) -> Finder:
+    """Return the finder of a campaign."""
+    return Finder(command=spec.until, prepare=spec.prepare, directory=spec.directory, services=spec.services)
+
+
+def begin_campaign(step: Step) -> None:
+    """Ask for the first tasks."""
+    campaign = step.job.campaign
+    if step.spec.pilot and campaign.pilot is Pilot.NONE:
+        step.change(campaign=campaign.updated(pilot=Pilot.RUNNING))
+    _ask_finder(step, _free_agents(step))
+
+
+def run_campaign(step: Step) -> None:
+    """Note the tasks that have ended, and run the finder if it may have another answer now."""
+    if (
+        not step.job.campaign.curve
+        or step.job.ends_as is not None
+        or step.job.status is not JobStatus.RUNNING
+    ):
+        return
+    _note_ended(step)
+    campaign = step.job.campaign
+    if campaign.finding:
+        return
+    is_outdated = (campaign.seen_ended, campaign.seen_changes) != (campaign.ended, step.tally.changes)
+    if is_outdated or (campaign.has_more and _free_agents(step)):
+        _ask_finder(step, _free_agents(step))
+    elif _is_pilot_over(step):
+        step.change(campaign=campaign.updated(pilot=Pilot.WAITING))
+        step.restart_deadline()
+
+
+def on_pilot_approved(step: Step) -> None:
+    """Go on after the pilot. An early approval saves the wait."""
+    campaign = step.job.campaign
+    if step.spec.pilot and campaign.pilot is not Pilot.APPROVED and step.job.ends_as is None:
+        step.change(campaign=campaign.updated(pilot=Pilot.APPROVED))
+        step.restart_deadline()
+
+
+def on_found(step: Step, state: TaskState, found: Found) -> None:
+    """Record a count, and start the tasks that have come with it."""
+    work, campaign = state.task.work, step.job.campaign
+    assert isinstance(work, FindWork), "only a finder answers with problems"
+    # Each finished task is kept, so it must not keep lists of problems.
+    task = replace(state.task, work=replace(work, demand=Demand()))
+    step.put_task(replace(state, task=task, result=Found(snapshot=found.snapshot, count=found.count)))
+    settled = frozenset(found.settled)
+    step.change(
+        campaign=campaign.updated(
+            finding="",
+            curve=with_point(campaign.curve, CountPoint(step.timestamp, found.count)),
+            examples=found.examples,
+            resisting=found.resisting,
+            # A worker that reports more work and hands out none would be asked for ever.
+            has_more=found.has_more and bool(found.shares or not work.demand.tasks),
+            failed=tuple(one for one in campaign.failed if one.task_id not in settled),
+            ended_at_fall=campaign.seen_ended if found.count < campaign.left else campaign.ended_at_fall,
+        )
+    )
+    if step.job.ends_as is None and not why_stopped(step.spec, step.job.campaign):
+        for share in found.shares[: work.demand.tasks]:
+            _start_task(step, share)
+
+
+def why_stopped(spec: JobSpec, campaign: Campaign) -> str:
+    """Return why a campaign starts no further task; empty if it may. An open task may still change that."""
+    if campaign.idle_tasks >= IDLE_TASKS + 2 * agents_of(spec):
+        return f"the last {count_of(campaign.idle_tasks, 'task')} made no progress"
+    if sum(len(one.keys) for one in campaign.failed) >= MAX_KEYS:
+        return f"tasks have failed on {MAX_KEYS:,} problems"
+    return f"a job has at most {MAX_TASKS:,} tasks" if campaign.started >= MAX_TASKS else ""
+
+
+def _is_pilot_over(step: Step) -> bool:
+    """Return whether the pilot's work is published, and more is to do."""
+    campaign = step.job.campaign
+    is_quiet = not (step.open_tasks or step.open_units or step.job.gate.is_publish_due)
+    goes_on = campaign.has_more and not why_stopped(step.spec, campaign)
+    return campaign.pilot is Pilot.RUNNING and is_quiet and goes_on
+
+
+def _free_agents(step: Step) -> int:
+    """Return the number of tasks that may start now."""
+    spec, campaign, agents = step.spec, step.job.campaign, agents_of(step.spec)
+    if why_stopped(spec, campaign) or sum(len(one.attempt.keys) for one in campaign.open) >= MAX_KEYS:
+        return 0
+    statuses = [step.tasks[one.attempt.task_id].status for one in campaign.open]
+    working = sum(status not in _WITHOUT_AGENT for status in statuses)
+    # Tasks that wait for the gate grow stale, so they are limited too. A single agent builds on its own work.
+    most_open = 2 * agents if agents > 1 else 1
+    most_started = spec.pilot if campaign.pilot in (Pilot.RUNNING, Pilot.WAITING) else MAX_TASKS
+    return max(0, min(agents - working, most_open - len(statuses), most_started - campaign.started))
+
+
+def _ask_finder(step: Step, tasks: int) -> None:
+    campaign = step.job.campaign
+    task_id = ids.task_id(step.job.job_id, "find", RUNNER_ROLE, "", len(step.tasks))
+    step.change(
+        campaign=campaign.updated(finding=task_id, seen_ended=campaign.ended, seen_changes=step.tally.changes)
+    )
+    step.send_to_service(task_id, FindWork(finder=finder_of(step.spec), demand=demand_of(step, tasks)))
+
+
+def demand_of(step: Step, tasks: int) -> Demand:
+    """Return the request for so many tasks."""
+    campaign = step.job.campaign
+    quotas = (step.tasks[one.attempt.task_id].task.terms.quota for one in campaign.open)
+    return Demand(
+        tasks=tasks,
+        claims=tuple(claim for quota in quotas if quota is not None for claim in quota.claims),
+        failed=campaign.failed,
+        max_attempts=min(MAX_ATTEMPTS, max(MIN_ATTEMPTS, len(step.spec.pipeline.generate))),
+        causes=campaign.causes,
+        start=campaign.start,
+    )
+
+
+def _start_task(step: Step, share: Share) -> None:
+    spec, campaign, earlier = step.spec, step.job.campaign, step.tasks.get(share.follows)
+    roles, turn = spec.pipeline.generate, campaign.started
+    if earlier is not None and earlier.task.role in roles:
+        turn = roles.index(earlier.task.role) + 1
+    role, unit_id = roles[turn % len(roles)], f"{GOAL} {campaign.started + 1}"
+    task_id = ids.task_id(step.job.job_id, "edit", role, unit_id)
+    quota = Quota(finder=finder_of(spec), claims=share.claims, forbids_silencing=spec.forbid_silencing)
+    goal = goal_of(spec, share, earlier)
+    step.send(task_id, role, "", EditWork(prepare=spec.prepare), unit=unit_id, goal=goal, quota=quota)
+    step.put_unit(Unit(unit_id=unit_id, path="", stage=Stage.GENERATE, authors=(task_id,), tasks=(task_id,)))
+    attempt = Attempt(task_id=task_id, keys=share.keys, number=share.attempt)
+    step.change(
+        campaign=campaign.updated(
+            open=(*campaign.open, OpenShare(attempt=attempt, since=_running_time(step))),
+            causes=campaign.causes + (share.claims if share.equal else ()),
+            started=campaign.started + 1,
+        )
+    )
+
+
+def _note_ended(step: Step) -> None:
+    """Release the problems of the tasks that have ended. Only a task without a change uses up an attempt."""
+    for share in step.job.campaign.open:
+        state, campaign = step.tasks[share.attempt.task_id], step.job.campaign
+        if step.units[state.unit].stage.ended:
+            step.put_task(without_claims(state))
+            has_failed = not state.changed and bool(share.attempt.keys)
+            step.change(
+                campaign=campaign.updated(
+                    open=tuple(other for other in campaign.open if other is not share),
+                    failed=campaign.failed + (share.attempt,) * has_failed,
+                    ended=campaign.ended + 1,
+                    task_ms=campaign.task_ms + max(0, _running_time(step) - share.since),
+                )
+            )
+
+
+def without_claims(state: TaskState) -> TaskState:
+    """Return a task that owes no fix if a user continues it: its problems are gone, or belong to others."""
+    if (quota := (terms := state.task.terms).quota) is None:
+        return state
+    return replace(state, task=replace(state.task, terms=replace(terms, quota=replace(quota, claims=()))))
+
+
+def _running_time(step: Step) -> int:
+    return step.timestamp - step.job.pauses.total_ms

@@ -1,0 +1,225 @@
+"""A campaign's fold: which tasks start when, and how it ends."""
+
+import random
+from itertools import pairwise
+
+import msgspec
+import pytest
+
+from codeconvoy.orchestrator.actions.leftovers import Leftovers
+from codeconvoy.orchestrator.views.campaign import campaign_of
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
+from codeconvoy.schemas.job.campaign.progress import MAX_POINTS, CountPoint, with_point
+from codeconvoy.schemas.job_facts import JobStatus, MessageSent
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.schemas.results import Worked
+from codeconvoy.schemas.tasks import FindWork
+from codeconvoy.workers.runtime.projection.job_fields import dump
+from tests.support.campaign_world import CampaignWorld, problems_in
+from tests.support.job_world import cast
+
+
+def test_it_succeeds_after_a_fresh_count_of_what_was_published():
+    world = CampaignWorld(problems_in(12, 10), parallel=2)
+    world.play(world.fixes)
+    world.ended(JobStatus.SUCCEEDED, "0 of 120 problems left")
+    assert world.queue[-1].work.published == world.state.published.change == 6
+    assert [point.left for point in world.state.campaign.curve] == [120, 100, 80, 60, 40, 20, 0]
+
+
+def test_nothing_to_do_is_a_success_without_an_agent():
+    world = CampaignWorld([])
+    world.play(pytest.fail)
+    world.ended(JobStatus.SUCCEEDED, "the finder lists no problem")
+
+
+def test_a_problem_on_the_branch_that_the_head_did_not_show_is_no_success():
+    world = CampaignWorld([])
+    world.serve()
+    world.problems = problems_in(1, 1)
+    world.closes()
+    world.serve()
+    world.ended(JobStatus.PARTIAL, "1 problem left")
+
+
+@pytest.mark.parametrize("is_last", [False, True])
+def test_a_finder_that_crashes_never_means_none_left(is_last):
+    world = CampaignWorld([])
+    if is_last:
+        world.serve()
+        world.closes()
+        world.publishes()
+    for _ in range(3):
+        world.void(world.one(FindWork)[0], "it crashed", is_retryable=True)
+    if not is_last:
+        world.closes()
+        world.publishes()
+    world.ended(JobStatus.FAILED, "it crashed")
+
+
+def test_a_task_starts_as_soon_as_an_agent_is_free():
+    world = CampaignWorld(problems_in(10, 20), parallel=3)
+    world.serve()
+    first, second, third = world.agents
+    world.fixes(first)
+    world.serve()
+    assert len(world.agents) == 3 and {second.task_id, third.task_id} < {one.task_id for one in world.agents}
+    world.queues(second)  # it needs no agent while it waits for the gate
+    world.queue = [task for task in world.queue if task.role != "runner" or isinstance(task.work, FindWork)]
+    world.serve()
+    assert len(world.agents) == 4
+
+
+def test_a_problem_that_another_task_has_fixed_is_not_handed_out():
+    world = CampaignWorld(problems_in(5, 20), parallel=1)
+    world.play(lambda task: world.fixes(task, world.problems))
+    assert world.state.campaign.started == 1
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_whatever_agents_do_no_problem_is_shared_or_lost_and_the_job_ends(seed):
+    chance = random.Random(seed)
+    problems = [
+        Problem(f"m{file}.py", line, chance.choice(("same", "same", f"own {file} {line}")))
+        for file in range(25)
+        for line in range(1, chance.choice((2, 5, 60)))
+    ]
+    world, offered = CampaignWorld(problems, ("a", "b"), parallel=5), set()
+
+    def careless(_):
+        given = [problem for task in world.agents for problem in world.given(task)]
+        assert len(given) == len(set(given))
+        offered.update(given)
+        task = chance.choice(world.agents)
+        own, luck = world.given(task), chance.random()
+        if luck < 0.15:
+            world.void(task, "gave up")
+        elif luck < 0.3:
+            world.send_back(task, "conflict", Strategy.THREE_WAY)
+        elif luck < 0.4 or not own:
+            world.answer(task, result=Worked(summary="NOTHING TO DO"))
+        else:
+            world.fixes(task, chance.sample(own, chance.randint(1, len(own))))
+
+    world.play(careless)
+    assert world.state.status is (JobStatus.PARTIAL if world.problems else JobStatus.SUCCEEDED)
+    assert world.state.campaign.left == world.state.campaign.resisting == len(world.problems)
+    assert {one.identity for one in world.problems} <= {one.identity for one in offered}
+
+
+def test_what_resists_goes_to_the_next_role_with_the_reason_and_is_then_named():
+    world = CampaignWorld(problems_in(3, 20), ("a", "b"), parallel=1)
+    hard = []
+
+    def agent(task):
+        if "m00001" not in task.goal:
+            return world.fixes(task)
+        hard.append(task)
+        return world.void(task, f"too hard for {task.role}")
+
+    world.play(agent)
+    first, second = hard
+    assert first.role != second.role and f"has failed: too hard for {first.role}" in second.goal
+    world.ended(JobStatus.PARTIAL, f"20 of 60 problems left; src/m00001.py: too hard for {second.role}")
+    view = campaign_of(world.state)
+    assert (view.resisting, {one.reason for one in view.resisted}) == (20, {f"too hard for {second.role}"})
+
+
+def test_a_conflict_waits_for_no_person():
+    world = CampaignWorld(problems_in(1, 1), max_rounds=1)
+    world.play(lambda task: world.send_back(task, "conflict", Strategy.THREE_WAY))
+    world.ended(JobStatus.PARTIAL, "conflict")
+
+
+def test_agents_that_achieve_nothing_are_not_given_all_problems():
+    world = CampaignWorld(problems_in(200, 20), parallel=2)
+    world.play(lambda task: world.void(task, "the key is wrong"))
+    world.ended(JobStatus.PARTIAL, "made no progress")
+    assert world.state.campaign.started < 30
+
+
+def test_changes_that_only_swap_one_problem_for_another_come_to_an_end():
+    world = CampaignWorld(problems_in(1, 1))
+
+    def swap(task):
+        world.problems.append(Problem("a.py", 1, f"new {world.now}"))
+        world.fixes(task)
+
+    world.play(swap)
+    world.ended(JobStatus.PARTIAL, "made no progress")
+
+
+def test_at_the_budget_it_counts_what_is_left_and_a_retry_is_the_same_campaign():
+    world = CampaignWorld(problems_in(5, 20), parallel=2)
+    world.serve()
+    paid, unpaid = world.agents
+    world.void(unpaid, "the budget of $1.00 is used up", is_over_budget=True)
+    world.play(world.fixes)
+    world.ended(JobStatus.PARTIAL, "80 of 100 problems left; the budget of $1.00 is used up")
+    again = Leftovers(world.state, world.state.spec, {}, {paid.task_id}, ()).plan()
+    assert (again.until, again.tasks, again.retry.job) == ("lint", (), "job")
+
+
+def test_a_cancelled_campaign_ends_without_another_run_of_its_finder():
+    world = CampaignWorld(problems_in(5, 20))
+    world.serve()
+    world.cancel()
+    world.answer_voids()
+    world.ends(JobStatus.CANCELLED, "100 of 100 problems left; cancelled by me")
+
+
+def test_silenced_places_are_counted_apart():
+    world = CampaignWorld(problems_in(1, 20))
+    hidden = for_record((CheckFinding(kind=FindingKind.SILENCED, name=f"a.py:{n}") for n in range(70)), "")
+
+    def silence(task):
+        world.problems = []
+        world.answer(task, result=Worked(), changed=["a.py"], weakened=hidden)
+
+    world.play(silence)
+    world.ended(JobStatus.SUCCEEDED, "0 of 20 problems left; silenced in 70 places")
+
+
+def test_a_missed_quota_costs_a_round_and_is_not_called_a_failed_check():
+    world = CampaignWorld(problems_in(1, 1))
+    world.serve()
+    missed = {"check_cause": "this change fixes none:", "check_output": "a.py:1: x", "misses_quota": True}
+    world.answer(world.agents[0], AnswerKind.SENT_BACK, **missed)
+    (again,) = world.agents
+    assert again.feedback == ("this change fixes none:\na.py:1: x",) and not again.terms.has_failed_check
+
+
+def test_a_follow_up_of_a_finished_task_owes_no_fix():
+    world = CampaignWorld(problems_in(2, 20))
+    world.serve()
+    done = world.agents[0]
+    world.fixes(done)
+    cast(world, MessageSent(task_id=done.task_id, text="add a comment", by="me"))
+    (again,) = (task for task in world.agents if task.task_id == done.task_id)
+    assert done.terms.quota.claims and not again.terms.quota.claims
+
+
+def test_what_a_fact_stores_does_not_grow_with_the_finished_tasks():
+    world, sizes = CampaignWorld(problems_in(130, 20), parallel=2), []
+    world._check_counters = lambda: None
+
+    def agent(task):
+        before = world.state
+        world.fixes(task)
+        world.serve()
+        stored = dump(before, world.state)
+        curve = len(msgspec.msgpack.encode(world.state.campaign.curve))
+        sizes.append(sum(map(len, stored.values())) - curve)
+
+    world.play(agent)
+    assert max(sizes[100:]) < 1.05 * max(sizes[:10])
+
+
+def test_a_long_curve_keeps_its_ends_and_its_shape():
+    curve = ()
+    for second in range(1_000):
+        curve = with_point(curve, CountPoint(second, 1_000 - second))
+    assert (len(curve), curve[0].left, curve[-1].left) == (MAX_POINTS, 1_000, 1)
+    assert max(later.at - earlier.at for earlier, later in pairwise(curve)) < 15

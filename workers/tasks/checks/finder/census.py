@@ -1,0 +1,56 @@
+"""The problems of one tree, with the digests by which records refer to them."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from hashlib import blake2b
+from typing import NamedTuple
+
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.tasks.checks.finder.listing import Listing
+
+_DIGEST_BITS = 52
+"""Every reader of JSON keeps such a number exactly."""
+
+
+class Counted(NamedTuple):
+    """A problem with its digests."""
+
+    problem: Problem
+    identity: int
+    message: int
+    """The same for equal messages in all files."""
+    key: int
+    """Differs even between the equal problems of a file, which are numbered from its top."""
+
+    def is_claimed(self, claims: Collection[int]) -> bool:
+        """Return whether the problem belongs to a task with these claims."""
+        return self.identity in claims or self.message in claims
+
+
+class Census:
+    """A listing that can be compared with that of another tree."""
+
+    def __init__(self, listing: Listing) -> None:
+        self.is_partial = listing.is_partial
+        self.problems: list[Counted] = []
+        """In the order of their paths and lines."""
+        self.counts = Counter[int]()
+        """The number of problems with each identity."""
+        for problem in listing.problems:
+            path, text = problem.identity
+            identity = _digest(f"{path}\0{text}")
+            key = identity + self.counts[identity]
+            self.problems.append(Counted(problem, identity, _digest(text), key))
+            self.counts[identity] += 1
+
+    def __len__(self) -> int:
+        return len(self.problems)
+
+    def beyond(self, other: "Census") -> Iterator[Counted]:
+        """Yield the problems that another tree lacks. Of equal ones in a file, these are the last."""
+        return (one for one in self.problems if one.key - one.identity >= other.counts.get(one.identity, 0))
+
+
+def _digest(text: str) -> int:
+    digest = blake2b(text.encode(errors="replace"), digest_size=8).digest()
+    return int.from_bytes(digest) >> (64 - _DIGEST_BITS)

@@ -1,0 +1,134 @@
+"""Runs a campaign's finder in the sandbox, and remembers the problems of the latest trees."""
+
+import asyncio
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from typing import Protocol
+
+import msgspec
+from cachetools import LRUCache
+from typing_extensions import override
+
+from codeconvoy.schemas.campaign_records import MAX_PROBLEMS, Finder
+from codeconvoy.schemas.errors import AgentError, Unavailable, UnreadableFinder
+from codeconvoy.schemas.excerpts import last_lines
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.isolation.sandbox.directory import Directory
+from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.finder.census import Census
+from codeconvoy.workers.tasks.checks.finder.listing import FinderRun, named_reports, read_listing
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, failure_of_prepare, output_of
+
+MAX_OUTPUT_BYTES = 256 * 1024**2
+"""The size of a finder's output and reports together."""
+MAX_LOGGED_CHARS = 64 * 1024
+REMEMBERED_PROBLEMS, PROBLEMS_PER_TREE = 3 * MAX_PROBLEMS, 20_000
+"""The size of the memory, and what each tree counts at least."""
+_NARROW = "Narrow the finder to some folders or rules, and run one campaign after the other"
+_STDOUT, _STDERR, _FOLDER = ".finder-stdout", ".finder-stderr", ".finder-folder"
+_REDIRECTION = f"pwd -P >~/{_FOLDER}; exec >>~/{_STDOUT} 2>>~/{_STDERR}"
+"""The sandbox joins both streams and keeps only their end, so the whole of each goes to a file."""
+
+
+class Finders(Protocol):
+    """Lists the problems of trees."""
+
+    async def count(
+        self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, *, is_fresh: bool = False
+    ) -> Census:
+        """Return the problems of a tree. Unless `is_fresh`, an earlier run on the same files may answer.
+
+        Raises:
+            UnreadableFinder: the problems are unknown.
+            Unavailable: this worker can't run any command now.
+        """
+        ...
+
+
+class SandboxFinders(Finders):
+    """Runs each finder on a fresh copy of its tree. The gate's run on a batch also serves the next head."""
+
+    def __init__(self, preparations: Preparations) -> None:
+        self._preparations = preparations
+        self._known = LRUCache[Hashable, Census](
+            REMEMBERED_PROBLEMS, getsizeof=lambda census: max(len(census), PROBLEMS_PER_TREE)
+        )
+
+    @override
+    async def count(
+        self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, *, is_fresh: bool = False
+    ) -> Census:
+        key = msgspec.json.encode(finder), tree.files.base, frozenset(tree.files.changes.items())
+        if not is_fresh and (census := self._known.get(key)) is not None:
+            log.note(f"[not run again: the finder has listed {len(census):,} problems in the same files]")
+            return census
+        run = await self._run(finder, tree, seconds, log)
+        log.note(last_lines(f"{run.stdout}{run.stderr}", MAX_LOGGED_CHARS).rstrip("\n"))
+        census = self._known[key] = await asyncio.to_thread(_census_of, run, tree)
+        return census
+
+    async def _run(self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog) -> FinderRun:
+        setup = CheckSetup(prepare=finder.prepare, directory=finder.directory, services=finder.services)
+        written = _WrittenFiles(named_reports(finder.command, finder.directory, tree.files))
+        commands = SnapshotCommands(self._preparations, setup, log, written.collect)
+        try:
+            ended = await commands.run(f"{_REDIRECTION}\n{finder.command}", tree, seconds)
+        except AgentError as error:
+            if error.retryable:
+                raise
+            raise UnreadableFinder(failure_of_prepare(error).rpartition("\n")[2]) from error
+        if ended.failed_service is not None:
+            raise UnreadableFinder(ended.failed_service.reason, ended.failed_service.remedy)
+        if ended.sandbox == "none":
+            raise Unavailable("Sandbox", f"the finder can't run: {output_of(ended)}", "See `convoy doctor`")
+        if ended.timed_out:
+            raise UnreadableFinder(f"it was stopped after {seconds:.0f} s", "Raise task_deadline_seconds")
+        if written.room < 0:
+            raise UnreadableFinder(f"its output exceeds {MAX_OUTPUT_BYTES >> 20} MiB", _NARROW)
+        if not written.texts[_FOLDER]:  # the shell has not reached the command, or its files were removed
+            raise UnreadableFinder(f"its output is lost ({output_of(ended)!r})")
+        return FinderRun(
+            command=finder.command,
+            status=0 if ended.is_overruled else ended.exit_code,
+            stdout=written.texts[_STDOUT],
+            stderr=written.texts[_STDERR],
+            directory=finder.directory,
+            root=written.texts[_FOLDER].rstrip("\n").removesuffix(finder.directory).rstrip("/"),
+            reports=written.reports,
+        )
+
+
+@dataclass(slots=True)
+class _WrittenFiles:
+    """Takes a finder's output and reports out of its sandbox."""
+
+    report_paths: list[str]
+    texts: dict[str, str] = field(default_factory=lambda: dict.fromkeys((_FOLDER, _STDOUT, _STDERR), ""))
+    reports: dict[str, bytes] = field(default_factory=dict)
+    room: int = MAX_OUTPUT_BYTES
+
+    async def collect(self, sandbox: Sandbox) -> None:
+        await sandbox.in_thread(self._read_all, sandbox)
+
+    def _read_all(self, sandbox: Sandbox) -> None:
+        with Directory(sandbox.home) as home, Directory(sandbox.checkout) as checkout:
+            self.texts = {name: self._read(home, name).decode(errors="replace") for name in self.texts}
+            self.reports = {
+                path: found for path in self.report_paths if (found := self._read(checkout, path))
+            }
+
+    def _read(self, directory: Directory, path: str) -> bytes:
+        content = directory.read(path, max(self.room, 0) + 1) or b""
+        self.room -= len(content)
+        return content
+
+
+def _census_of(run: FinderRun, tree: SnapshotTree) -> Census:
+    listing = read_listing(run, tree.files)
+    if len(listing.problems) > MAX_PROBLEMS:
+        reason = f"it lists {len(listing.problems):,} problems, more than {MAX_PROBLEMS:,}"
+        raise UnreadableFinder(reason, _NARROW)
+    return Census(listing)

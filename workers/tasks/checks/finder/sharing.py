@@ -1,0 +1,131 @@
+"""Cuts a finder's problems into tasks. Pure.
+
+1. Many equal messages in several files come first, as one task, since they may have one cause.
+2. The other problems go by file: small neighbours together, and a large file in parts.
+3. Problems on which a task has failed come last, each file alone, until their attempts are used up.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from heapq import nsmallest
+from itertools import chain, groupby, islice
+from math import ceil
+
+import msgspec
+
+from codeconvoy.schemas.campaign_records import Attempt, Demand, LeftProblem, Share
+from codeconvoy.schemas.results import Found
+from codeconvoy.workers.tasks.checks.finder.census import Census, Counted
+
+MIN_SIZE, MAX_SIZE = 20, 100
+"""The most problems in one task: normally, and in the largest campaigns."""
+PREFERRED_TASKS = 2_000
+"""A campaign gets larger tasks if it would have more than these."""
+PROBLEMS_PER_FILE = 4
+"""A file counts as at least so many problems: its agent has to read it."""
+MIN_EQUAL, MIN_EQUAL_FILES = 10, 3
+"""A message may have one cause if it is listed so often, and in so many files."""
+MAX_CAUSES = 200
+"""Messages whose cause one campaign looks for."""
+MAX_EXAMPLES = 50
+MAX_SHARES_BYTES = 300_000
+"""The size from which one answer takes no further task. It must fit into a record of the job's log."""
+
+
+def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
+    """Return the count, and the tasks that a campaign has asked for."""
+    failed = _latest_attempts(demand)
+    shares, remaining, room = list[Share](), share_out(census, demand), MAX_SHARES_BYTES
+    while len(shares) < demand.tasks and room > 0 and (share := next(remaining, None)):
+        shares.append(share)
+        room -= len(msgspec.msgpack.encode(share))
+    resisting = [(one.problem, failed[one.key].task_id) for one in census.problems if one.key in failed]
+    others = ((one.problem, "") for one in census.problems if one.key not in failed)
+    blamed = {task_id for _, task_id in resisting}
+    return Found(
+        snapshot=snapshot,
+        count=len(census),
+        shares=tuple(shares),
+        has_more=next(remaining, None) is not None,
+        resisting=len(resisting),
+        examples=tuple(
+            LeftProblem(problem=problem, task_id=task_id)
+            for problem, task_id in islice(chain(resisting, others), MAX_EXAMPLES)
+        ),
+        # A finder that has stopped early may hide the problems of an attempt.
+        settled=tuple(
+            one.task_id for one in demand.failed if one.task_id not in blamed and not census.is_partial
+        ),
+    )
+
+
+def share_out(census: Census, demand: Demand) -> Iterator[Share]:
+    """Yield all tasks that could start, in their order. No problem is in two of them, or in an open one."""
+    size = min(MAX_SIZE, max(MIN_SIZE, ceil((demand.start or len(census)) / PREFERRED_TASKS)))
+    claims, failed = set(demand.claims), _latest_attempts(demand)
+    for equal in _common_messages(census, demand, failed):
+        claims.add(equal[0].message)
+        examples = tuple(one.problem for one in equal[:size])
+        yield Share(problems=examples, claims=(equal[0].message,), equal=len(equal))
+    free = [one for one in census.problems if not one.is_claimed(claims)]
+    # Neighbours tend to be equally hard and to conflict, so tasks start in the order of their digests.
+    groups = _by_file((one for one in free if one.key not in failed), size)
+    yield from map(_share_of, sorted(groups, key=lambda group: group[0].key))
+    again = (one for one in free if one.key in failed and failed[one.key].number < demand.max_attempts)
+    for (_, attempt), same in groupby(again, lambda one: (one.problem.path, failed[one.key])):
+        for part in _parts(list(same), size):
+            yield _share_of(part, attempt)
+
+
+def _latest_attempts(demand: Demand) -> Mapping[int, Attempt]:
+    return {key: attempt for attempt in demand.failed for key in attempt.keys}
+
+
+def _common_messages(census: Census, demand: Demand, failed: Mapping[int, Attempt]) -> list[list[Counted]]:
+    """Return the problems of each message that may have one cause, the most frequent first."""
+    by_message: dict[int, list[Counted]] = {}
+    for one in census.problems:
+        by_message.setdefault(one.message, []).append(one)
+    claims, tried = frozenset(demand.claims), frozenset(demand.causes)
+    common = (
+        equal
+        for message, equal in by_message.items()
+        if len(equal) >= MIN_EQUAL
+        and equal[0].problem.text
+        and message not in tried
+        and len({one.problem.path for one in equal}) >= MIN_EQUAL_FILES
+        and not any(one.is_claimed(claims) or one.key in failed for one in equal)
+    )
+    return nsmallest(MAX_CAUSES - len(tried), common, key=lambda equal: -len(equal))
+
+
+def _by_file(problems: Iterable[Counted], size: int) -> Iterator[Sequence[Counted]]:
+    group, weight = list[Counted](), 0
+    for _, same in groupby(problems, lambda one: one.problem.path):
+        of_file = list(same)
+        own = max(len(of_file), PROBLEMS_PER_FILE)
+        if own > size:
+            yield from _parts(of_file, size)
+            continue
+        if weight + own > size:
+            yield group
+            group, weight = [], 0
+        group += of_file
+        weight += own
+    if group:
+        yield group
+
+
+def _parts(problems: Sequence[Counted], size: int) -> Iterator[Sequence[Counted]]:
+    """Cut the problems of a file into runs of nearly equal length."""
+    length = ceil(len(problems) / ceil(len(problems) / size))
+    return (problems[start : start + length] for start in range(0, len(problems), length))
+
+
+def _share_of(problems: Sequence[Counted], earlier: Attempt | None = None) -> Share:
+    return Share(
+        problems=tuple(one.problem for one in problems),
+        claims=tuple(dict.fromkeys(one.identity for one in problems)),
+        keys=tuple(one.key for one in problems),
+        attempt=earlier.number + 1 if earlier else 1,
+        follows=earlier.task_id if earlier else "",
+    )

@@ -1,0 +1,122 @@
+"""The gate's rule for campaigns: a change lands only if it makes the finder's count fall.
+
+One run of the finder usually clears a whole stack. If not, the stack is halved until a single change misses
+its quota. That change is sent back only when it is the first, so that no unlanded change has a part in it.
+"""
+
+import asyncio
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from codeconvoy.schemas.campaign_records import Finder
+from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.schemas.gate_records import CheckFailed
+from codeconvoy.schemas.proposals import ProposalRecord, Void
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.tasks.checks.finder.census import Census
+from codeconvoy.workers.tasks.checks.finder.runner import Finders
+from codeconvoy.workers.tasks.checks.finder.verdicts import (
+    ClaimedChange,
+    Miss,
+    all_fix_their_own,
+    judge_change,
+)
+from codeconvoy.workers.tasks.checks.gate.checker import with_prefix
+from codeconvoy.workers.tasks.checks.gate.stack import Stack, Stacked
+from codeconvoy.workers.tasks.redact_results import clean_text
+
+
+class Screened(NamedTuple):
+    """The part of a stack that meets its quotas."""
+
+    size: int
+    returned: ProposalRecord | None = None
+    """The record that takes the first proposal out of the queue, if `size` is 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class QuotaRule:
+    """Screens stacks. The proposals of other jobs than campaigns always pass."""
+
+    finders: Finders
+    snapshots: Snapshots
+    redact: Redact
+
+    async def screen(self, stack: Stack) -> Screened:
+        """Return how many proposals of a stack may land.
+
+        Raises:
+            Unavailable: no finder can run now.
+        """
+        return await self._screen(stack, 0, len(stack.items))
+
+    async def _screen(self, stack: Stack, low: int, high: int) -> Screened:
+        items = stack.items[low:high]
+        quotas = [item.proposed.terms.quota for item in items]
+        if (quota := next(filter(None, quotas), None)) is None:
+            return Screened(high)
+        if len(items) == 1:
+            return await self._judge(stack, low, quota.finder)
+        if all(other is not None and other.finder == quota.finder for other in quotas):
+            before, after = [await self._count(stack, prefix, quota.finder) for prefix in (low, high)]
+            if (
+                isinstance(before, Census)
+                and isinstance(after, Census)
+                and await asyncio.to_thread(all_fix_their_own, before, after, [*map(_change_of, items)])
+            ):
+                return Screened(high)
+        middle = (low + high) // 2
+        first = await self._screen(stack, low, middle)
+        return first if first.size < middle else await self._screen(stack, middle, high)
+
+    async def _judge(self, stack: Stack, position: int, finder: Finder) -> Screened:
+        item, before = stack.items[position], await self._count(stack, position, finder, tries=2)
+        if isinstance(before, UnreadableFinder):
+            # Nobody is to blame, but the queue must move. The job's next count ends it, if this lasts.
+            void = Void(reason=clean_text(f"the finder fails without this change: {before}", self.redact))
+            return Screened(position, replace(item.record, payload=void))
+        after = await self._count(stack, position + 1, finder, tries=2)
+        if isinstance(after, UnreadableFinder):
+            miss: Miss | None = Miss(f"the finder fails with this change: {after.reason}")
+        else:
+            miss = await asyncio.to_thread(judge_change, before, after, _change_of(item))
+        return (
+            Screened(position + 1) if miss is None else Screened(position, self._returned(stack, item, miss))
+        )
+
+    async def _count(
+        self, stack: Stack, prefix: int, finder: Finder, tries: int = 1
+    ) -> Census | UnreadableFinder:
+        head = await self.snapshots.read(stack.head.name, stack.head.changes)
+        tree = await asyncio.to_thread(with_prefix, head, stack, prefix)
+        assert stack.head.base.gate is not None, "only a workspace with a gate has a stack"
+        try:
+            return await self.finders.count(finder, tree, stack.head.base.gate.seconds, CommandLog())
+        except UnreadableFinder as error:
+            return error if tries == 1 else await self._count(stack, prefix, finder, tries - 1)
+
+    def _returned(self, stack: Stack, item: Stacked, miss: Miss) -> ProposalRecord:
+        if miss.is_obsolete:  # without edits it lands as no change, which ends its task
+            result = item.proposed.result
+            if isinstance(result, Worked):
+                result = replace(result, summary=miss.reason, overlaps=())
+            empty = replace(item.proposed, edits=(), result=result, weakened=(), merge=None, rules=())
+            return item._replace(proposed=empty).dequeued(None)
+        failed = CheckFailed(
+            head=stack.head.changes,
+            proposal=item.entry.proposal,
+            output=clean_text(miss.output, self.redact),
+            cause=clean_text(miss.reason, self.redact),
+            misses_quota=True,
+        )
+        return replace(item.record, payload=failed)
+
+
+def _change_of(item: Stacked) -> ClaimedChange:
+    quota = item.proposed.terms.quota
+    return ClaimedChange(frozenset(quota.claims if quota else ()), {path for path, _, _ in item.changed})

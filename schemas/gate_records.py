@@ -42,6 +42,9 @@ class Basis(StrEnum):
     """The head is red, and each test that fails with the batch also fails without it."""
     UNCHECKED = "unchecked"
     """The head is red and has no test report, so the check can't judge the batch."""
+    INFERRED = "inferred"
+    """Some commands of the check have passed, and the others have read nothing that has changed since their
+    last pass. The batch is not green, so it is published only after a later pass of all of them."""
 
 
 class Stamp(_Record, frozen=True, kw_only=True):
@@ -127,6 +130,8 @@ class CheckEnded(_Record, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """The end of the output of a failed run or, if `is_flaky`, of the earlier one."""
     failed_tests: tuple[str, ...] = ()
     """The first tests that have failed in that run, if the check writes a report."""
+    is_remembered: bool = False
+    """No command was run, because each has passed before. It does not count as a run."""
 
 
 GateRecord = GateConfigured | HeadChecked | CheckBegun | CheckEnded

@@ -273,7 +273,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     once for each content of the lock files. Coding agents, tests and the check find its results in their
     checkouts."""
     check: str = ""
-    """A shell command, run on the final tree in the sandbox; its exit status decides the job."""
+    """A shell command, run on the final tree in the sandbox; its exit status decides the job. A job file
+    may give a mapping of names to commands, which run side by side."""
     test_command: str = "{python} -m unittest {path}"
     """The command that runs one test file; `{python}` and `{path}` are filled in."""
     test_directory: str = "tests/convoy"

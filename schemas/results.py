@@ -88,6 +88,8 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """A preflight's check has run to its end, and has failed."""
     checks_nothing: bool = False
     """A preflight's check has failed without naming failed tests, so it can't show what a change breaks."""
+    seconds: float = 0.0
+    """The time that a preflight's check takes, also if an earlier pass has replaced its run."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

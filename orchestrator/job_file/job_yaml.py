@@ -17,6 +17,7 @@ from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS, JobSpec
+from codeconvoy.schemas.named_checks import join_checks
 from codeconvoy.schemas.topics import MAX_RECORD_BYTES
 
 MAX_BYTES = MAX_RECORD_BYTES // 2
@@ -69,6 +70,8 @@ def as_spec(raw: object) -> JobSpec:
         checked = {**checked, "pull_request": {} if wanted else None}
     if checked.get("until"):
         checked = {"deadline_seconds": CAMPAIGN_SECONDS, **checked}
+    if isinstance(named := checked.get("check"), dict):
+        checked = {**checked, "check": join_checks(named)}
     try:
         return msgspec.convert(checked, JobSpec)
     except msgspec.ValidationError as error:

@@ -85,7 +85,7 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
             return replace(gate, running=(*others, begun))
         case CheckEnded(run_id=run_id, outcome=outcome, is_flaky=is_flaky):
             running = tuple(run for run in gate.running if run.run_id != run_id)
-            if running == gate.running or outcome is CheckOutcome.CANCELLED:
+            if running == gate.running or outcome is CheckOutcome.CANCELLED or record.is_remembered:
                 return replace(gate, running=running)
             if is_flaky:
                 gate = replace(gate, flaky=gate.flaky + 1, flaky_tests=record.failed_tests)

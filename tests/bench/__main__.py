@@ -41,6 +41,7 @@ ALL: Mapping[str, Measure] = {
     "agents": coding_agents.measure,
     "scaling": scaling.measure,
     "gate": gate.measure,
+    "runs": gate.measure_runs,
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,
     "landing": landing.measure,

@@ -1,14 +1,17 @@
 """The gate beside a serial merge queue, with the same agents and the same check, which sleeps.
 
 In both, all agents start together and check their own work side by side; then one runner checks what lands.
-The serial queue is plain git without a sandbox. The gate's time is that of all of `convoy run`.
+The serial queue is plain git without a sandbox. The gate's time is that of all of `convoy run`. The check
+itself counts its runs, so the preflight and the run after each agent's turn are included.
 """
 
 import json
+import os
 import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from threading import Lock
 
@@ -19,6 +22,48 @@ from tests.support import tickets
 from tests.support.git_repos import commit, git, repository
 
 AGENTS, CHECK_SECONDS, PAIRS = 30, 10, 2
+RUNS_FOR_ONE, RUNS_FOR_EACH = 2, 1.2
+
+
+class RunCounter:
+    """A pipe that a user's sandboxes see, and to which each run of a check writes a byte."""
+
+    def __init__(self, user: User, directory: Path) -> None:
+        directory.mkdir()
+        os.mkfifo(pipe := directory / "runs")
+        pipe.chmod(0o666)
+        self._pipe, self._path = os.open(pipe, os.O_RDWR | os.O_NONBLOCK), pipe
+        user.environment["CONVOY_SANDBOX_PATHS"] = str(directory)
+
+    def counted(self, check: str) -> str:
+        """Return a check that counts its runs."""
+        return f"echo > {self._path}; {check}"
+
+    def take(self) -> int:
+        """Return the runs since the last call."""
+        os.write(self._pipe, b"\n")  # an empty pipe can't be read
+        return len(os.read(self._pipe, 2**16)) - 1
+
+    def close(self) -> None:
+        os.close(self._pipe)
+
+
+def measure_runs(ground: Ground) -> Iterator[Figure]:
+    """Count all runs of the check for one sound goal after `convoy init`, and for many."""
+    agents, check = ground.count(AGENTS, 2), tickets.check(ground.count(CHECK_SECONDS, 0))
+    directory = ground.directory / "runs"
+    user = User(directory, tickets.role(agents))
+    with closing(RunCounter(user, directory / "counter")) as counter, user.fleet(tickets.ROLE):
+        one = repository(directory / "one", tickets.FILES)
+        user.run(one, "init", "--agent", tickets.ROLE, "--check", counter.counted(check))
+        _, runs = _gated(user, one, [tickets.goal("t")], check, counter)
+        how = "including `convoy init` and the preflight"
+        yield Figure("runs of the check, 1 goal", runs, "", "goals", 1, RUNS_FOR_ONE, at_most=True, how=how)
+        goals = [tickets.goal(f"t{n}") for n in range(agents)]
+        _, runs = _gated(user, repository(directory / "many", tickets.FILES), goals, check, counter)
+        yield Figure(
+            f"runs of the check, {agents} goals", runs, "", "goals", agents, RUNS_FOR_EACH, at_most=True
+        )
 
 
 def measure(ground: Ground) -> Iterator[Figure]:
@@ -37,32 +82,32 @@ def measure(ground: Ground) -> Iterator[Figure]:
             name: pool.submit(_serial, directory / f"serial-{name}", goals, check)
             for name, goals in loads.items()
         }
-        with user.fleet(tickets.ROLE):
-            gated = {name: _gated(user, directory / name, goals, check) for name, goals in loads.items()}
+        with closing(RunCounter(user, directory / "counter")) as counter, user.fleet(tickets.ROLE):
+            gated = {
+                name: _gated(user, repository(directory / name, tickets.FILES), goals, check, counter)
+                for name, goals in loads.items()
+            }
     for name, (took, runs) in gated.items():
         serial_took, serial_runs = serial[name].result()
         rate, serial_rate = 3600 * agents / took, 3600 * agents / serial_took
         yield Figure(f"gate, {name} changes", rate, "an hour", "serial queue", serial_rate, 2.4, how=how)
-        aim = 0.5 if name == "sound" else None
         yield Figure(
-            f"gate runs, {name} changes",
+            f"runs of the check, {name} changes",
             runs / agents,
             "a change",
             "serial queue",
             serial_runs / agents,
-            aim,
             at_most=True,
         )
 
 
-def _gated(user: User, repo: Path, goals: list[str], check: str) -> tuple[float, int]:
-    """Return the seconds of a job, and the runs of its gate."""
-    repository(repo, tickets.FILES)
-    began = time.monotonic()
+def _gated(user: User, repo: Path, goals: list[str], check: str, counter: RunCounter) -> tuple[float, int]:
+    """Return the seconds of a job, and the runs of its check."""
+    began, check = time.monotonic(), counter.counted(check)
     printed = user.run(repo, "run", "--agent", tickets.ROLE, "--check", check, "-o", "json", *goals)
     took, job = time.monotonic() - began, json.loads(printed.splitlines()[-1])
     _verify(repo, job["branch"], goals)
-    return took, job["gate"]["runs"]
+    return took, counter.take()
 
 
 def _serial(directory: Path, goals: list[str], check: str) -> tuple[float, int]:
@@ -81,7 +126,7 @@ def _serial(directory: Path, goals: list[str], check: str) -> tuple[float, int]:
             if not passes(clone):
                 raise Wrong(f"{goal} fails the check alone")
             with runner:
-                runs += 1
+                runs += 2  # alone, and in the queue
                 git(clone, "pull", "-q", "--rebase")
                 if passes(clone):
                     git(repo, "pull", "-q", "--ff-only", str(clone))

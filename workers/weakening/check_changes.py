@@ -11,6 +11,7 @@ from typing import Any
 from tree_sitter import Node
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
+from codeconvoy.schemas.named_checks import split_check
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.check_parts import CheckParts, Read
 from codeconvoy.workers.weakening.source_tests import parse_source, tokens_of
@@ -38,7 +39,8 @@ def follow_command(
     old = CheckParts(lambda path: before[path] if path in before else read(path))
     new = CheckParts(lambda path: after[path] if path in after else read(path))
     for parts in (old, new):
-        parts.follow(command, directory)
+        for part in split_check(command).values():
+            parts.follow(part, directory)
     for file in files:
         if basename(file.path) == "package.json" and file.before is not None and file.after is not None:
             for script in sorted(old.scripts):

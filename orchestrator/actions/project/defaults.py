@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.job_file.job_yaml import as_spec, did_you_mean
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
+from codeconvoy.schemas.named_checks import join_checks, split_check
 from codeconvoy.schemas.services import ServiceSpec
 from codeconvoy.workers.isolation.sandbox.service_presets import service_problems
 
@@ -24,7 +25,7 @@ MAX_BYTES = 64 * 1024
 _MEANINGS = {
     "agent": "The coding agent, or a list of agents that take turns. `convoy roles` lists them.",
     "prepare": "The command that installs what the project depends on. It has a network.",
-    "check": "The command that the result must pass. It has no network.",
+    "check": "The command that the result must pass, or a table of named commands. It has no network.",
     "check_report": "The JUnit XML files that the check writes, so that only new failures are blamed.",
     "recheck": "The command that runs the tests in its arguments, to find the change that broke them.",
     "budget": "The most dollars that one job may cost; 0 means no limit.",
@@ -72,8 +73,10 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         def moved(**lines: str) -> dict[str, str]:
             return {name: f"cd {shlex.quote(way)} && {line}" for name, line in lines.items() if line}
 
+        checks = moved(**split_check(self.check))
         return self.overridden(
-            **moved(prepare=self.prepare, check=self.check, recheck=self.recheck),
+            **moved(prepare=self.prepare, recheck=self.recheck),
+            check=checks.get("") or (join_checks(checks) if checks else ""),
             check_report=self.check_report and os.path.join(way, self.check_report),
             services={
                 name: msgspec.structs.replace(one, **moved(start=one.start, ready=one.ready))
@@ -110,6 +113,11 @@ def read_defaults(path: Path) -> JobDefaults:
         values = tomllib.loads(path.read_text(encoding="utf-8-sig"))
     except (OSError, ValueError, RecursionError) as error:
         raise BadInput(str(path), f"it can't be read as TOML: {error}", remedy) from error
+    if isinstance(values.get("check"), dict):
+        try:
+            values["check"] = join_checks(values["check"])
+        except BadInput as bad:
+            raise BadInput(str(path), f"{bad.field}: {bad.reason}", bad.remedy) from bad
     for key, value in values.items():
         if key not in _MEANINGS:
             reason = f"unknown key {key!r}; the file holds job defaults, not settings of workers or sandboxes"

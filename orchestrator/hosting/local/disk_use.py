@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.hosting.local.data_directory import HISTORY, LOGS, is_fleets_own, make_private
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.git.source import mirror_of, remove_mirror
+from codeconvoy.workers.isolation.checkouts.passes import remove_passes
 from codeconvoy.workers.isolation.checkouts.prepared_cache import RESULT_NAME, PreparedCache
 from codeconvoy.workers.isolation.sandbox.scratch import discard_tree, remove_left_over, scratch_directories
 
@@ -30,6 +31,7 @@ CACHES = {
     "history": "copies of git histories",
     "git": "mirrors of remote repositories",
     "checkouts": "checkouts",
+    "passes": "passes of checks",
 }
 """The folders of the cache that hold contents of repositories."""
 _ENTRY_NAMES = {
@@ -98,6 +100,7 @@ def clean_cache(cache: Path, needs: CacheNeeds) -> None:
     remove_left_over(cache / folder for folder in CACHES)
     if (cache / "prepared").is_dir():
         PreparedCache(cache / "prepared", 0).remove_unused(needs.since)
+    remove_passes(cache / "passes", needs.since)
     for copy in _entries(cache, "history"):
         if _last_use(copy) < needs.since and copy.name.partition("-")[0] not in needs.commits:
             discard_tree(copy)

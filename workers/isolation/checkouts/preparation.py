@@ -65,6 +65,8 @@ class Preparations:
         self.policy = policy
         """A result only works in a sandbox with the policy under which it was made."""
         self._cache = PreparedCache(cache / "prepared", megabytes * _MEGABYTE)
+        self.passes = cache / "passes"
+        """The directory of `CommandPasses`."""
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     async def get(
@@ -83,7 +85,7 @@ class Preparations:
             Unavailable: there is no sandbox here.
         """
         log = log or CommandLog()
-        key = self._key(command, tree, directory)
+        key = self.key(command, tree, directory)
         # Agents that start together wait for one run. Checks of different edits don't wait for each other.
         async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
             found = await asyncio.to_thread(self._find, key, lambda inputs: inputs.is_valid_for(tree))
@@ -97,9 +99,10 @@ class Preparations:
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""
     ) -> WarmStart:
         """Return the build caches for a snapshot. `prepared` is the command's result, if there is one."""
-        return await WarmStart.find(self._cache, self._key(command, tree, directory), tree, prepared)
+        return await WarmStart.find(self._cache, self.key(command, tree, directory), tree, prepared)
 
-    def _key(self, command: str, tree: SnapshotTree, directory: str) -> str:
+    def key(self, command: str, tree: SnapshotTree, directory: str) -> str:
+        """Return a hash of a command, its repository, and all that a sandbox shows it of this machine."""
         return digest(
             command,
             directory,

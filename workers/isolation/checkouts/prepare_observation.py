@@ -1,4 +1,4 @@
-"""Finds out from access and change times what a `prepare` command has read, listed and written."""
+"""Finds out from access and change times what a command has read, listed and written."""
 
 import os
 import stat
@@ -49,9 +49,9 @@ class Observation:
         after, folders = self._scan()
 
         def differs(path: str, *fields: str) -> bool:
-            return path not in after or any(
-                getattr(after[path], one) != getattr(before[path], one) for one in fields
-            )
+            if path not in after or path not in before:  # `prepare` may have deleted it before a check
+                return True
+            return any(getattr(after[path], one) != getattr(before[path], one) for one in fields)
 
         def was_read(path: str) -> bool:
             return not self._are_recorded or differs(path, "st_atime_ns", "st_ctime_ns")

@@ -150,6 +150,17 @@ def find_inputs(command: str, tree: SnapshotTree, accesses: Accesses, output: Pr
     return _inputs(tree, read, skimmed, Scope(folders, names, projects), has_used_git=accesses.has_used_git)
 
 
+def find_check_inputs(command: str, tree: SnapshotTree, accesses: Accesses) -> Inputs | None:
+    """Return what a run of a check's command depends on: all of its accesses. None: that may be any file."""
+    if accesses.has_used_git:
+        return None
+    names = frozenset(_FILE_NAME.findall("\n".join((command, *_scripts(tree, accesses.read)))))
+    # A command may ask for the size of a file that it names, without reading it.
+    read = accesses.read.union(path for path in tree.files if posixpath.basename(path) in names)
+    folders = _folders(tree, accesses.listed, read, is_install=False)
+    return _inputs(tree, read, (), Scope(folders, names), has_used_git=False)
+
+
 def _inputs(
     tree: SnapshotTree, read: Collection[str], skimmed: Collection[str], scope: Scope, *, has_used_git: bool
 ) -> Inputs:

@@ -5,6 +5,7 @@ import fcntl
 import os
 import re
 import shlex
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -56,6 +57,14 @@ class CommandOutcome:
     """The command has exited with 0, and fails only because of its reports."""
     failed_service: ServiceFailed | None = None
     """The command counts as not executed, because a service did not start, or has ended before it failed."""
+    seconds: float = 0.0
+    """The time that the command has taken, in an earlier run if that `is_remembered`."""
+    is_remembered: bool = False
+    """Nothing was run: this is the outcome of an earlier pass."""
+    has_older_pass: bool = False
+    """The outcome rests on an earlier pass, at least for one command of a check."""
+    is_inferred: bool = False
+    """An earlier pass counts that was made on another tree."""
 
 
 async def run(
@@ -73,6 +82,7 @@ async def run(
     stdio: Stdio | None = None,
     junit: str = "",
     services: Services | None = None,
+    needs_junit: bool = True,
 ) -> CommandOutcome:
     """Run a command in a private checkout. Cancelling kills all of its processes.
 
@@ -90,6 +100,7 @@ async def run(
         stdio: see `Sandbox.start`. No output is kept then.
         junit: a glob of the JUnit reports that the command must write, from the top of the checkout.
         services: started before the command. Their start does not count against its time limit.
+        needs_junit: the command fails if it writes no report.
 
     Raises:
         Unavailable: the command could not be started at all.
@@ -125,7 +136,10 @@ async def run(
             outcome = await _finish(place, session, line, log, limits)
             if reports is not None and not outcome.timed_out:
                 found = await place.in_thread(reports.read)
-                outcome = replace(outcome, junit=found if outcome.exit_code else found.accepting_retries())
+                if needs_junit or not found.is_absent:
+                    outcome = replace(
+                        outcome, junit=found if outcome.exit_code else found.accepting_retries()
+                    )
             if collect is not None:
                 await collect(place, outcome.timed_out or outcome.exit_code > _SIGNALLED)
             outcome = judge(outcome, report.read(), limits, tests=tests)
@@ -150,6 +164,7 @@ async def _finish(
 ) -> CommandOutcome:
     """Wait for a started command, and keep the end of its output."""
     own = CommandLog(log.write, MAX_EXCERPT_BYTES)
+    begun = time.monotonic()
     status, tail = await own.record(command, session, limits.output_bytes)
     # Without the lines of the log itself: the command at the start, and its status at the end.
     lines = own.content().decode(errors="replace").split("\n")[command.count("\n") + 1 : -2] if status else ()
@@ -160,6 +175,7 @@ async def _finish(
         excerpt="\n".join(lines),
         sandbox="bubblewrap" if place.is_walled else "unsandboxed",
         unset_limits=session.unset_limits,
+        seconds=time.monotonic() - begun,
     )
 
 

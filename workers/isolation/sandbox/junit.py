@@ -25,6 +25,7 @@ _COULD_NOT_RUN = re.compile(
     "Unable to find|Required Files Missing|Fixture dependency failed|Missing Configuration|Failed to"
 )
 """CTest counts these as failures, but writes them as `skipped`."""
+_COMMAND = "command"
 _ONE_CASE_A_TEST = ("pytest", "jest", "vitest")
 """Tools that write no `testcase` for a retry. Two cases of one name are two tests."""
 
@@ -40,6 +41,11 @@ class ReportedTest:
     """The tool that wrote the report; empty if it needs no special treatment."""
     report: str = field(default="", compare=False)
     """The path of the report."""
+
+    @classmethod
+    def of_command(cls, name: str) -> "ReportedTest":
+        """Return the case that represents a whole command of a check."""
+        return cls("check", name, _COMMAND)
 
     def __str__(self) -> str:
         return self.name if self.group in ("", self.name) else f"{self.group}::{self.name}"
@@ -79,6 +85,8 @@ class JunitReport:
     """The failed tests whose last attempt has passed."""
     problem: str = ""
     """Why there is no usable report; empty if there is one."""
+    is_absent: bool = False
+    """The problem is that no file was written."""
 
     @property
     def tests(self) -> int:
@@ -229,7 +237,7 @@ def _argument(test: ReportedTest, files: Container[str]) -> str:
             return test.name.partition("/")[0]
         case "jest" | "vitest" | "surefire":
             return test.group
-    return test.name
+    return "" if test.tool == _COMMAND else test.name
 
 
 def _node_id(test: ReportedTest, files: Container[str]) -> str:

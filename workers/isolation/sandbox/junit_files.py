@@ -34,7 +34,7 @@ class JunitFiles:
         """Add up the reports that were written since."""
         paths = sorted(path for path, _ in set(self._find()) - self._old)
         if not paths:
-            return JunitReport(problem=f"it wrote no report {self._glob!r}")
+            return JunitReport(problem=f"it wrote no report {self._glob!r}", is_absent=True)
         reports, room = list[JunitReport](), MAX_BYTES
         with Directory(self._checkout) as checkout:
             for path in paths:

@@ -22,6 +22,7 @@ from codeconvoy.schemas.tasks import CheckWork, RunWork, Task, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import file_change
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import with_edits
@@ -34,6 +35,7 @@ from codeconvoy.workers.tasks.checks.comparison import REGRESSED, cause_in, comp
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, cause_of, output_of
+from codeconvoy.workers.tasks.checks.whole_check import run_check
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.task_handler import Executor
 
@@ -122,15 +124,18 @@ class RunnerTasks(Executor):
     async def _try(self, commands: SnapshotCommands, task: Task, work: TrialWork) -> Tested:
         """Run the check with a tester's tests. A check that failed without them too is no regression."""
 
+        check, tree = commands.with_setup(check=work.command), await self._tree_of(task, work.held)
+
         async def run(files: SnapshotTree) -> Tested:
-            return result_of(await commands.run(work.command, files, task.deadline_seconds / 4))
+            reuse = Reuse.SAME_TREE if files is tree else Reuse.NONE  # blame needs a fresh run
+            return result_of(await run_check(check, files, task.deadline_seconds / 4, reuse))
 
         baselines = (
             partial(self._tree_of, task, work.untested),
             # The author's edits may include failing tests of an earlier round.
             partial(self._snapshots.read, task.workspace, work.held.snapshot),
         )
-        return await compare(run, await self._tree_of(task, work.held), baselines)
+        return await compare(run, tree, baselines)
 
     async def _tree_of(self, task: Task, held: HeldProposal) -> SnapshotTree:
         if self._held is None:
@@ -151,7 +156,7 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         seconds = min(seconds, CHECK_SECONDS)
         checked = await run_preflight(commands, tree, seconds)
         return await with_hook_trial(checked, HookRunner(task.hooks, commands, seconds), tree)
-    outcome = await commands.run(work.command, tree, seconds)
+    outcome = await run_check(commands, tree, seconds, Reuse.SAME_TREE)
     return Checked(
         passed=outcome.exit_code == 0,
         executed=outcome.sandbox != "none",

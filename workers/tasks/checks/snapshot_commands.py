@@ -1,18 +1,23 @@
 """Runs tests and checks on fresh copies of snapshots, with the dependencies that their job installs."""
 
+import asyncio
 import math
 import os
 import posixpath
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
+
+import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.excerpts import first_names, last_lines
+from codeconvoy.workers.isolation.checkouts.command_reads import CommandReads
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
+from codeconvoy.workers.isolation.checkouts.passes import CommandPasses, Pass, Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.causes import find_cause, shorten, with_cause
@@ -26,6 +31,14 @@ OUTPUT_CHARS = 8_000
 """The length of the end of a command's output that is kept."""
 _PATHS_SHOWN = 3
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
+
+
+class CheckPart(NamedTuple):
+    """Marks a command as a part of the check, whose passes are remembered."""
+
+    name: str
+    """Empty: it is the whole check."""
+    reuse: Reuse
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +76,7 @@ class SnapshotCommands:
         tests: bool = False,
         stdio: Stdio | None = None,
         arguments: Sequence[str] = (),
+        part: CheckPart | None = None,
     ) -> CommandOutcome:
         """Run a line of /bin/sh on a prepared snapshot, beside the services, and read the test report.
 
@@ -71,40 +85,94 @@ class SnapshotCommands:
             tests: see `command_run.run`.
             stdio: connects the command to the user of `convoy shell`.
             arguments: the command's `"$@"`. They are appended if it does not use them.
+            part: see `run_check`.
 
         Raises:
             AgentError: `prepare` has failed.
         """
-        ending = "was interrupted"
-        with self.log.section(lambda: f"{_describe_files(tree)}: {ending}") as log:
+        ending, name = "was interrupted", f"{part.name} on " if part and part.name else ""
+        with self.log.section(lambda: f"{name}{_describe_files(tree)}: {ending}") as log:
+            commands = replace(self, log=log)
             try:
-                outcome = await replace(self, log=log)._run(command, tree, seconds, tests, stdio, arguments)
+                try:
+                    prepared = await commands.prepare(tree)
+                except Unavailable as why:
+                    outcome = not_executed(why)
+                else:
+                    outcome = await (
+                        commands._check(command, tree, prepared, seconds, part)
+                        if part
+                        else commands._run(command, tree, prepared, seconds, tests, stdio, arguments)
+                    )
             except AgentError:
                 ending = "prepare failed"
                 raise
             ending = _describe_ending(outcome)
             return outcome
 
+    def passes_of(
+        self, command: str, name: str, tree: SnapshotTree, prepared: Prepared | None = None
+    ) -> CommandPasses:
+        """Return the remembered passes of a check's command. This blocks."""
+        setup = self.setup
+        machine = self.preparations.key(setup.prepare, tree, setup.directory)
+        key = digest(machine, command, bool(name), setup.check_report, msgspec.to_builtins(setup.services))
+        return CommandPasses(self.preparations.passes, key, tree, prepared)
+
+    async def _check(
+        self, command: str, tree: SnapshotTree, prepared: Prepared | None, seconds: float, part: CheckPart
+    ) -> CommandOutcome:
+        """Run a command of the check, unless an earlier pass may replace the run."""
+        passes = await asyncio.to_thread(self.passes_of, command, part.name, tree, prepared)
+        if remembered := await asyncio.to_thread(_recall, passes, part.reuse, seconds):
+            self.log.note(f"$ {command}")
+            self.log.write(remembered.output_tail)
+            how = "has read nothing that differs" if remembered.is_inferred else "was made on the same files"
+            self.log.note(f"[not run again: a pass of the last hour {how}]")
+            return remembered
+        # One command for everything reads nearly everything. The reads of a service leave no trace.
+        reads = CommandReads(command, passes) if part.name and not self.setup.services else None
+        outcome = await self._run(command, tree, prepared, seconds, reads=reads, needs_junit=not part.name)
+        if outcome.exit_code > 0 and not outcome.timed_out:
+            await asyncio.to_thread(passes.note_failure)
+        # Without a sandbox, any file of the machine may have had a part in the result.
+        elif outcome.exit_code == 0 and outcome.sandbox == "bubblewrap":
+            passed = Pass(
+                seconds=outcome.seconds,
+                output=outcome.output_tail,
+                tests_passed=outcome.tests_passed,
+                junit=outcome.junit,
+                inputs=reads.inputs if reads else None,
+            )
+            await asyncio.to_thread(passes.add, passed)
+        return outcome
+
     async def _run(
         self,
         command: str,
         tree: SnapshotTree,
+        prepared: Prepared | None,
         seconds: float,
-        tests: bool,
-        stdio: Stdio | None,
-        arguments: Sequence[str],
+        tests: bool = False,
+        stdio: Stdio | None = None,
+        arguments: Sequence[str] = (),
+        *,
+        reads: CommandReads | None = None,
+        needs_junit: bool = True,
     ) -> CommandOutcome:
-        try:
-            prepared = await self.prepare(tree)
-        except Unavailable as why:
-            return not_executed(why)
         setup, report = self.setup, self.setup.check_report
         warm = await self.preparations.warm_start(setup.prepare, tree, prepared, directory=setup.directory)
         warm.describe(self.log)
-        prepared = warm.files
-        limits = limits_on(tree, seconds)
+        limits, policy = limits_on(tree, seconds), self.preparations.policy.for_project(tree.clone)
+
+        async def install(sandbox: Sandbox) -> None:
+            await fill_sandbox(tree, warm.files, sandbox)
+            if reads is not None:
+                await sandbox.in_thread(reads.begin, sandbox.checkout, bool(warm.found))
 
         async def collect(sandbox: Sandbox, was_killed: bool) -> None:
+            if reads is not None:
+                await sandbox.in_thread(reads.end)
             if self.take_files is not None:
                 await self.take_files(sandbox)
             await warm.keep(command, sandbox, was_killed)
@@ -112,18 +180,39 @@ class SnapshotCommands:
         return await run(
             _with_arguments(command, arguments) if arguments else command,
             None,
-            prepared.add_room(limits) if prepared else limits,
+            warm.files.add_room(limits) if warm.files else limits,
             read_only=tree.shared,
-            install=partial(fill_sandbox, tree, prepared),
+            install=install,
             collect=None if stdio or arguments else collect,
-            policy=self.preparations.policy.for_project(tree.clone),
+            policy=replace(policy, overlay_files=0) if reads else policy,  # a layer has no access times
             tests=tests,
             directory=setup.directory,
             log=self.log if stdio is None else None,
             stdio=stdio,
             junit=posixpath.normpath(posixpath.join(setup.directory, report)) if report else "",
             services=setup.services,
+            needs_junit=needs_junit,
         )
+
+
+def _recall(passes: CommandPasses, reuse: Reuse, seconds: float) -> CommandOutcome | None:
+    """Return the outcome of an earlier pass that may replace a run with this time limit."""
+    same = passes.on_same_tree() if reuse is not Reuse.NONE else None
+    found = same or (passes.with_same_inputs() if reuse is Reuse.SAME_INPUTS else None)
+    if found is None or found.seconds > seconds:
+        return None
+    return CommandOutcome(
+        exit_code=0,
+        timed_out=False,
+        output_tail=found.output,
+        sandbox="bubblewrap",
+        tests_passed=found.tests_passed,
+        junit=found.junit,
+        seconds=found.seconds,
+        is_remembered=True,
+        has_older_pass=True,
+        is_inferred=same is None,
+    )
 
 
 def _describe_files(tree: SnapshotTree) -> str:
@@ -137,6 +226,8 @@ def _describe_ending(outcome: CommandOutcome) -> str:
         return "could not run"
     if outcome.timed_out:
         return "timed out"
+    if outcome.is_remembered:
+        return "has passed before"
     return f"failed with exit status {outcome.exit_code}" if outcome.exit_code else "passed"
 
 

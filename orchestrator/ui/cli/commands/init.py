@@ -39,6 +39,7 @@ from codeconvoy.orchestrator.ui.cli.init_detection import with_services_and_hook
 from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.roles.factory import check_declared
@@ -197,7 +198,7 @@ def _try_commands(
         services=chosen.services,
     )
     commands = local_commands(settings, setup, printed_log())
-    result = asyncio.run(run_preflight(commands, tree))
+    result = asyncio.run(run_preflight(commands, tree, reuse=Reuse.NONE))
     if chosen != fallback and REPORT_REMEDY in result.remedy:
         stderr().print("Note: the check wrote no test report. Trying it without one")
         return _try_commands(settings, tree, directory, fallback, fallback)

@@ -1,4 +1,8 @@
-"""Runs the workspace's check on an agent's edits, before they are proposed."""
+"""Runs the workspace's check on an agent's edits, before they are proposed.
+
+It runs on a fresh copy of the files, as in the gate, and never in the agent's checkout. So the gate can reuse
+a pass.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -6,10 +10,12 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.results import Tested
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.tasks.checks.comparison import FAILED, REGRESSED, compare, result_of
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, failure_of, failure_of_prepare
+from codeconvoy.workers.tasks.checks.whole_check import run_check
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +45,9 @@ class AgentCheck:
         return again.detail if again.outcome == FAILED else ""
 
     async def _run(self, tree: SnapshotTree) -> Tested:
+        reuse = Reuse.SAME_INPUTS if tree.edited else Reuse.NONE  # blame needs a fresh run
         try:
-            run = await self.commands.run(self.commands.setup.check, tree, self.seconds)
+            run = await run_check(self.commands, tree, self.seconds, reuse, stops_early=True)
         except AgentError as error:  # the edits may name a dependency that can't be installed
             if error.retryable:
                 raise

@@ -66,7 +66,8 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
     draft = await load_draft(tools, task, work.tests)
     async with runs.open(draft) as run:
         view = await tools.workspaces.view(task.workspace)
-        commands = runs.commands.with_setup(check=view.base.check if view else "")
+        report = view.base.gate.check_report if view and view.base.gate else ""
+        commands = runs.commands.with_setup(check=view.base.check if view else "", check_report=report)
         check = AgentCheck(commands, task.deadline_seconds / CHECK_SHARE)
         hooks = runs.hooks(lambda path: not outside_of(task, work, [path]))
         began = None if draft else await read_earlier_start(tools.records, task)

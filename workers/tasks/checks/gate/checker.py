@@ -11,6 +11,7 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
@@ -29,6 +30,7 @@ from codeconvoy.workers.tasks.checks.snapshot_commands import (
     failure_of_prepare,
     output_of,
 )
+from codeconvoy.workers.tasks.checks.whole_check import run_check
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,9 @@ class CheckRequest:
     """The arguments that select `tests`. Without them, the whole check runs in place of `recheck`."""
     unedited: tuple[str, ...] = ()
     """Files that stay as they are on the head, so that old tests run on the new code."""
+    reuse: Reuse = Reuse.NONE
+    stops_early: bool = False
+    """The first command that fails stops the others."""
 
 
 class Checker(Protocol):
@@ -89,7 +94,13 @@ class SandboxChecker(Checker):
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
         commands = SnapshotCommands(self.preparations, setup, request.log or CommandLog())
         try:
-            ended = await commands.run(command, tree, request.seconds, arguments=request.arguments)
+            ended = await (
+                commands.run(command, tree, request.seconds, arguments=request.arguments)
+                if request.arguments
+                else run_check(
+                    commands, tree, request.seconds, request.reuse, stops_early=request.stops_early
+                )
+            )
         except AgentError as error:
             if error.retryable:
                 raise
@@ -107,7 +118,15 @@ class SandboxChecker(Checker):
         outcome = _outcome(command, ended, output)
         if outcome is not CheckOutcome.PASSED:
             output = await asyncio.to_thread(failure_of, ended)
-        run = CheckRun(outcome, output, exit_code=ended.exit_code)
+        run = CheckRun(
+            outcome,
+            output,
+            exit_code=ended.exit_code,
+            seconds=ended.seconds,
+            is_remembered=ended.is_remembered,
+            has_older_pass=ended.has_older_pass,
+            is_inferred=ended.is_inferred,
+        )
         if ended.junit is None or not ended.junit.tests:
             return run
         files = _paths_from_every_folder(tree) if ended.junit.failed else set()

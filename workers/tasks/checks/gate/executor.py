@@ -55,7 +55,7 @@ class GateTasks(Executor):
         if is_same and isinstance(made, Proposed) and isinstance(found := made.result, Checked):
             checked = replace(head, changes=made.snapshot)
             if found.passed:
-                await self.gate.record_pass(checked, clock() - begun)
+                await self.gate.record_pass(checked, max(clock() - begun, found.seconds))
             elif found.is_red:
                 await self.gate.record_failure(checked, found.detail)
         return made

@@ -20,6 +20,7 @@ from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
@@ -36,6 +37,7 @@ from codeconvoy.workers.tasks.checks.gate.search import (
     LandBatch,
     RunChecks,
     judge_head,
+    latest_failures,
     next_move,
 )
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
@@ -44,6 +46,8 @@ from codeconvoy.workers.tasks.run_while import run_while
 
 BATCH_SIZE = 8
 """The most proposals in a stack, unless more checks than that run at once."""
+MAX_INFERRED_SECONDS = 600.0
+"""After this time without a green batch, all commands of a check run again, so that the branch moves."""
 MAX_REMEMBERED = 64
 """Workspaces whose runs a worker remembers."""
 
@@ -99,7 +103,8 @@ class Gate:
         stack, ends, took = Stack.on(self._workspaces, head), clock() + seconds, 0.0
         while judge_head(Evidence([runs], is_flaky=head.gate.flaky > 0)) is None and clock() + took < ends:
             begun = clock()
-            request = CheckRequest(stack, 0, min(_settings(head).seconds, ends - begun), log=log)
+            reuse = Reuse.SAME_TREE if not runs and head.gate.red is None else Reuse.NONE
+            request = CheckRequest(stack, 0, min(_settings(head).seconds, ends - begun), log=log, reuse=reuse)
             runs.append(await self._checks.run(request, self._step_id(head), runs))
             took = clock() - begun
         last = runs[-1]
@@ -137,7 +142,8 @@ class Gate:
         memory = await self._memory_of(stack)
         while True:
             evidence = self._evidence(stack, memory)
-            if (is_green := judge_head(evidence)) is not None:
+            is_green = judge_head(evidence)
+            if is_green is not None and not (is_green and evidence.whole_runs(0)[-1].is_inferred):
                 await self._record_head(head, is_green, evidence.whole_runs(0)[-1].output)
                 head = replace(head, gate=after_check(head.gate, head.changes, has_passed=is_green))
             match next_move(evidence):
@@ -175,6 +181,10 @@ class Gate:
             records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
         if await is_current():
             await self._write(records)
+            if basis is not Basis.INFERRED:
+                memory.inferred_since = None
+            elif memory.inferred_since is None:
+                memory.inferred_since = asyncio.get_running_loop().time()
 
     async def _memory_of(self, stack: Stack) -> CheckMemory:
         head = stack.head
@@ -209,13 +219,23 @@ class Gate:
         clock = asyncio.get_running_loop().time
         arguments = memory.arguments_for(move.tests)
         order = memory.moves = memory.moves + 1
+        # Only a whole report can be compared with that of a red head.
+        is_red = stack.head.gate.red is not None or bool(latest_failures(memory.runs_on(0)))
+        is_overdue = (
+            memory.inferred_since is not None and clock() - memory.inferred_since > MAX_INFERRED_SECONDS
+        )
+        reuse = Reuse.SAME_TREE if is_red or is_overdue else Reuse.SAME_INPUTS
 
         async def run(prefix: int) -> None:
             seconds, begun = memory.time_limit(prefix, limit), clock()
             request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments)
+            if prefix:  # the head is run for blame, which needs a fresh run
+                request = replace(request, reuse=reuse, stops_early=not is_red)
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
             is_cut_short = ended.outcome is CheckOutcome.TIMED_OUT and seconds < limit
-            memory.add(prefix, replace(ended, is_cut_short=is_cut_short, order=order), clock() - begun)
+            # Once this prefix is the head, an older pass must not count as a run after the failure.
+            place = 0 if ended.has_passed and ended.has_older_pass else order
+            memory.add(prefix, replace(ended, is_cut_short=is_cut_short, order=place), clock() - begun)
 
         async def run_all() -> bool:
             # If one can't run, the others still end: their results are remembered for the next try.

@@ -15,6 +15,7 @@ from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.sandbox.causes import find_failed_tests
@@ -171,7 +172,9 @@ class Inspection:
         return self._results[prefix]
 
     async def _run(self, prefix: int, unedited: tuple[str, ...] = (), attempt: int = 0) -> CheckRun:
-        request = CheckRequest(self.stack, prefix, self._settings.seconds, unedited=unedited)
+        request = CheckRequest(
+            self.stack, prefix, self._settings.seconds, unedited=unedited, reuse=Reuse.SAME_TREE
+        )
         return await self.checks.run(request, ids.derived(self.step, len(unedited), attempt), ())
 
 

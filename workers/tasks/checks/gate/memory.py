@@ -35,6 +35,8 @@ class CheckMemory:
     """The number of times that runs were started."""
     slowest_pass: float | None = None
     """The duration of the slowest whole run that has passed, in seconds."""
+    inferred_since: float | None = None
+    """When the first of the batches landed that are not green because commands were left out."""
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
         """Follow the head through the changes that have landed, and forget trees outside the new stack."""
@@ -68,7 +70,7 @@ class CheckMemory:
         """Remember a run."""
         self.runs_on(prefix).append(run)
         if run.has_passed and not run.tests:
-            self.slowest_pass = max(seconds, self.slowest_pass or 0.0)
+            self.slowest_pass = max(seconds, run.seconds, self.slowest_pass or 0.0)
 
     def reject_first(self) -> None:
         """Note that the first proposal is sent back. If it comes again unchanged, it gets new runs."""

@@ -79,6 +79,7 @@ class RecordedChecks:
             outcome=run.outcome,
             seconds=seconds,
             is_flaky=is_flaky,
+            is_remembered=run.is_remembered,
             output="" if shown.has_passed else last_lines(shown.output, MAX_REASON_CHARS),
             failed_tests=self.test_names(sorted(shown.failed_tests)),
         )

@@ -40,6 +40,14 @@ class CheckRun:
     """The argument of `recheck` for each failed test; empty if the test can't be named."""
     order: int = 0
     """A run with a higher number has begun after this one had ended."""
+    seconds: float = 0.0
+    """The time of its slowest command, including those that were not run again."""
+    is_remembered: bool = False
+    """No command was run: each has passed before."""
+    has_older_pass: bool = False
+    """At least one command was not run again."""
+    is_inferred: bool = False
+    """A command was left out because it has passed on another tree. Such a pass makes no tree green."""
 
     @property
     def failed_tests(self) -> frozenset[str]:
@@ -139,8 +147,9 @@ def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
     runs = [(prefix, run) for prefix in range(1, evidence.size + 1) for run in evidence.whole_runs(prefix)]
     if not runs:
         return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))
-    if passed := [prefix for prefix, run in runs if run.has_passed]:
-        return LandBatch(passed[-1])
+    if passed := [(prefix, run) for prefix, run in runs if run.has_passed]:
+        prefix, run = passed[-1]
+        return LandBatch(prefix, Basis.INFERRED if run.is_inferred else Basis.PASSED)
     is_green, head = judge_head(evidence), evidence.whole_runs(0)
     if is_green:
         return _find_culprit(evidence, runs[0][0])

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT
@@ -28,6 +29,7 @@ from codeconvoy.workers.tasks.checks.snapshot_commands import (
     failure_of_prepare,
     output_of,
 )
+from codeconvoy.workers.tasks.checks.whole_check import run_check
 
 CHECK_SECONDS = 180.0
 """A check that runs this long has shown that it starts, and agents don't wait for its end."""
@@ -45,7 +47,10 @@ def check_directory(tree: SnapshotTree, directory: str) -> None:
 
 
 async def run_preflight(
-    commands: SnapshotCommands, tree: SnapshotTree, seconds: float = CHECK_SECONDS
+    commands: SnapshotCommands,
+    tree: SnapshotTree,
+    seconds: float = CHECK_SECONDS,
+    reuse: Reuse = Reuse.SAME_TREE,
 ) -> Checked:
     """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
 
@@ -57,7 +62,7 @@ async def run_preflight(
     check_directory(tree, setup.directory)
     missing = f"The checkout lacks {describe_missing(tree)}\n" if tree.missing else ""
     try:
-        outcome = await commands.run(setup.check or "true", tree, seconds)
+        outcome = await run_check(commands, tree, seconds, reuse)
     except AgentError as error:
         if error.retryable:
             raise
@@ -75,7 +80,7 @@ async def run_preflight(
 
 def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, seconds: float) -> Checked:
     output, code = output_of(outcome), outcome.exit_code
-    checked = partial(Checked, passed=code == 0, exit_code=code, detail=output)
+    checked = partial(Checked, passed=code == 0, exit_code=code, detail=output, seconds=outcome.seconds)
     if outcome.failed_service is not None:
         return checked(executed=False, reason=output, remedy=outcome.failed_service.remedy)
     if outcome.sandbox == "none":

@@ -1,0 +1,97 @@
+"""Runs all commands of a check on a tree, side by side, and makes one outcome of theirs."""
+
+import asyncio
+import os
+from collections.abc import Mapping
+from dataclasses import replace
+
+from codeconvoy.schemas.named_checks import split_check
+from codeconvoy.workers.isolation.checkouts.passes import Reuse
+from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
+from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
+from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest, combine
+from codeconvoy.workers.tasks.checks.snapshot_commands import CheckPart, SnapshotCommands
+
+MIN_AT_ONCE = 4
+"""Commands that run side by side even on fewer cores: many of them mostly wait."""
+
+
+async def run_check(
+    commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse, *, stops_early: bool = False
+) -> CommandOutcome:
+    """Run the check of a setup within `seconds`, except for the commands whose pass may be reused.
+
+    With `stops_early`, the first failure stops the other commands, so a report may be incomplete.
+
+    Raises:
+        AgentError: `prepare` has failed.
+    """
+    named = split_check(commands.setup.check or "true")
+    if "" in named:
+        return await commands.run(named[""], tree, seconds, part=CheckPart("", reuse))
+    slots, clock = asyncio.Semaphore(max(MIN_AT_ONCE, os.cpu_count() or 1)), asyncio.get_running_loop().time
+
+    async def run(name: str) -> CommandOutcome:
+        queued = clock()
+        async with slots:
+            left = max(seconds - (clock() - queued), min(seconds, 1.0))
+            return await commands.run(named[name], tree, left, part=CheckPart(name, reuse))
+
+    def last_duration(name: str) -> float:
+        latest = commands.passes_of(named[name], name, tree).latest()
+        return latest.seconds if latest else 0.0
+
+    order = await asyncio.to_thread(sorted, named, key=last_duration)
+    running = {name: asyncio.create_task(run(name)) for name in order}
+    try:
+        for next_to_end in asyncio.as_completed(running.values()):
+            if (await next_to_end).exit_code and stops_early:
+                break
+        ended = {name: running[name].result() for name in named if running[name].done()}
+    finally:
+        for task in running.values():
+            task.cancel()
+        await asyncio.gather(*running.values(), return_exceptions=True)
+    return combine_outcomes(ended, commands.setup.check_report)
+
+
+def combine_outcomes(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome:
+    """Return the outcome of a check from those of its commands. One of them must write the `report`."""
+    outcomes = ended.values()
+    if unstarted := [one for one in outcomes if one.sandbox == "none"]:
+        return unstarted[0]
+    failed = {name: one for name, one in ended.items() if one.exit_code}
+    shown = failed or ended
+    whole = replace(
+        # The end of the output is taken for the cause, so the status is that of the last one.
+        list(shown.values())[-1],
+        output_tail=b"\n".join(
+            f"[{name} {'failed' if failed else 'passed'}]\n".encode() + one.output_tail
+            for name, one in shown.items()
+        ),
+        tests_passed=sum(one.tests_passed for one in outcomes),
+        seconds=max(one.seconds for one in outcomes),
+        is_remembered=all(one.is_remembered for one in outcomes),
+        has_older_pass=any(one.has_older_pass for one in outcomes),
+        is_inferred=any(one.is_inferred for one in outcomes),
+        timed_out=any(one.timed_out for one in outcomes),
+        junit=None,
+    )
+    if not report or whole.timed_out:
+        return whole
+    reports = [one.junit for one in outcomes if one.junit is not None]
+    if problem := next((one.problem for one in reports if one.problem), ""):
+        return replace(whole, junit=JunitReport(problem=problem))
+    if reports:
+        return replace(whole, junit=combine([*reports, _failures_without_tests(failed)]))
+    missing = JunitReport(problem=f"none of its commands wrote a report {report!r}")
+    if failed:
+        return replace(whole, junit=missing)
+    tail = whole.output_tail + f"\nexit status 0, but {missing.problem}\n".encode()
+    return replace(whole, exit_code=1, output_tail=tail, junit=missing, is_overruled=True)
+
+
+def _failures_without_tests(failed: Mapping[str, CommandOutcome]) -> JunitReport:
+    """List each failed command that names no failed test. Otherwise a red head would excuse it."""
+    names = (name for name, one in failed.items() if not (one.junit and one.junit.failed))
+    return JunitReport(failed=frozenset(ReportedTest.of_command(name) for name in names))

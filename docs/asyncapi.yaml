@@ -660,7 +660,8 @@ components:
           type: string
           default: ''
         check:
-          description: A shell command, run on the final tree in the sandbox; its exit status decides the job.
+          description: A shell command, run on the final tree in the sandbox; its exit status decides the job. A
+            job file may give a mapping of names to commands, which run side by side.
           type: string
           default: ''
         test_command:

@@ -56,6 +56,7 @@ class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     worst: Amounts
     until: int
     """The time when the call counts as lost, in milliseconds since the epoch."""
+    task_id: str = ""
 
 
 class Ledger(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,12 +84,12 @@ def total(first: Amounts, rest: Iterable[Amounts]) -> Amounts:
     return first
 
 
-def began(ledger: Ledger, call_id: str, worst: Amounts, timestamp: int) -> Ledger:
+def began(ledger: Ledger, call_id: str, worst: Amounts, timestamp: int, task_id: str = "") -> Ledger:
     """Return the ledger after a call has begun."""
     if call_id in ledger.open:
         return ledger
     until = timestamp + worst.ms + 1000 * GRACE_SECONDS
-    open_calls = {**ledger.open, call_id: OpenCall(worst=worst, until=until)}
+    open_calls = {**ledger.open, call_id: OpenCall(worst=worst, until=until, task_id=task_id)}
     spent = ledger.spent
     if len(open_calls) > MAX_OPEN_CALLS:
         spent += open_calls.pop(next(iter(open_calls))).worst
@@ -108,7 +109,12 @@ def ended(ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assume
 
 def has_cap(budget: Budget) -> bool:
     """Return whether a budget limits anything. NaN is no limit; such a job is refused."""
-    return budget.usd > 0 or budget.tokens > 0 or budget.seconds > 0
+    return budget.usd > 0 or budget.tokens > 0 or budget.seconds > 0 or budget.task_usd > 0
+
+
+def limits_money(budget: Budget) -> bool:
+    """Return whether a budget needs the price of each model."""
+    return budget.usd > 0 or budget.task_usd > 0
 
 
 def exceeds(amounts: Amounts, budget: Budget) -> bool:
@@ -135,6 +141,8 @@ def of_budget(amounts: Amounts, budget: Budget) -> str:
     parts = []
     if budget.usd:
         parts.append(f"{dollars(amounts.usd)} of {dollars(budget.usd)}")
+    elif budget.task_usd:
+        parts.append(dollars(amounts.usd))
     if budget.tokens:
         parts.append(f"{amounts.tokens:,} of {budget.tokens:,} tokens")
     if budget.seconds:

@@ -1,10 +1,17 @@
-"""Commands about a task, which any program can write to `submissions` as JSON."""
+"""Commands about a task or a job, which any program can write to `submissions` as JSON."""
 
 from typing import Annotated
 
 import msgspec
 
-from codeconvoy.schemas.job_facts import MessageSent, VoteCast
+from codeconvoy.schemas.job_facts import (
+    CommandAction,
+    MessageSent,
+    ResumeRequested,
+    RuleAdded,
+    StopRequested,
+    VoteCast,
+)
 
 _Id = Annotated[str, msgspec.Meta(min_length=1, max_length=100)]
 
@@ -13,18 +20,23 @@ class _Command(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """The fields of every command."""
 
     job_id: _Id
-    task_id: _Id
     by: Annotated[str, msgspec.Meta(min_length=1, max_length=200)] = "unknown"
     """The name that is stored with the command. It is not authenticated."""
 
 
-class TellCommand(_Command, frozen=True, kw_only=True, tag="tell"):
+class _OfTask(_Command, frozen=True, kw_only=True):
+    """The fields of every command about one task."""
+
+    task_id: _Id
+
+
+class TellCommand(_OfTask, frozen=True, kw_only=True, tag="tell"):
     """Send a message to the agent of a task."""
 
     text: str
 
 
-class AnswerCommand(_Command, frozen=True, kw_only=True, tag="answer"):
+class AnswerCommand(_OfTask, frozen=True, kw_only=True, tag="answer"):
     """Answer the open question of a task."""
 
     question: Annotated[int, msgspec.Meta(ge=1, le=1_000)]
@@ -32,25 +44,52 @@ class AnswerCommand(_Command, frozen=True, kw_only=True, tag="answer"):
     text: str
 
 
-class ApproveCommand(_Command, frozen=True, kw_only=True, tag="approve"):
+class ApproveCommand(_OfTask, frozen=True, kw_only=True, tag="approve"):
     """Accept a change on which the reviewers disagree. The task is the arbiter's."""
 
     text: str = ""
 
 
-class RejectCommand(_Command, frozen=True, kw_only=True, tag="reject"):
+class RejectCommand(_OfTask, frozen=True, kw_only=True, tag="reject"):
     """Send a change on which the reviewers disagree back to its author. The task is the arbiter's."""
 
     text: str = ""
 
 
-TaskCommand = TellCommand | AnswerCommand | ApproveCommand | RejectCommand
+class CancelCommand(_OfTask, frozen=True, kw_only=True, tag="cancel"):
+    """Stop one task, and keep its draft. The text is the reason."""
+
+    text: str = ""
 
 
-def action_of(command: TaskCommand) -> MessageSent | VoteCast:
+class RetryCommand(_OfTask, frozen=True, kw_only=True, tag="retry"):
+    """Continue a stopped or failed task of a running job."""
+
+
+class RuleCommand(_Command, frozen=True, kw_only=True, tag="rule"):
+    """Give a rule to all agents of a running job."""
+
+    text: str
+
+
+TaskCommand = (
+    TellCommand | AnswerCommand | ApproveCommand | RejectCommand | CancelCommand | RetryCommand | RuleCommand
+)
+
+
+def action_of(command: TaskCommand) -> CommandAction:
     """Return a command as the log of its job stores it."""
-    if isinstance(command, ApproveCommand | RejectCommand):
-        approved = isinstance(command, ApproveCommand)
-        return VoteCast(task_id=command.task_id, approved=approved, person=command.by, comment=command.text)
-    question = command.question if isinstance(command, AnswerCommand) else 0
-    return MessageSent(task_id=command.task_id, text=command.text, by=command.by, question=question)
+    by = command.by
+    match command:
+        case ApproveCommand() | RejectCommand():
+            approved = isinstance(command, ApproveCommand)
+            return VoteCast(task_id=command.task_id, approved=approved, person=by, comment=command.text)
+        case CancelCommand():
+            return StopRequested(task_id=command.task_id, by=by, reason=command.text)
+        case RetryCommand():
+            return ResumeRequested(task_id=command.task_id, by=by)
+        case RuleCommand():
+            return RuleAdded(text=command.text, by=by)
+        case _:
+            question = command.question if isinstance(command, AnswerCommand) else 0
+            return MessageSent(task_id=command.task_id, text=command.text, by=by, question=question)

@@ -268,13 +268,38 @@ class MessageSent(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
     """If set, the message counts only as the answer to the question with this number."""
 
 
+class StopRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.StopRequested"):
+    """A user stops one task. Its job goes on."""
+
+    task_id: str
+    by: str
+    reason: str = ""
+
+
+class ResumeRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ResumeRequested"):
+    """A user continues a stopped or failed task of a running job."""
+
+    task_id: str
+    by: str
+
+
+class RuleAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RuleAdded"):
+    """A user gives a rule to all agents of the job, the running and the later ones."""
+
+    text: str
+    by: str
+
+
+CommandAction = MessageSent | VoteCast | StopRequested | ResumeRequested | RuleAdded
+
+
 class CommandSubmitted(
     _Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CommandSubmitted"
 ):
-    """A user's command about a task was read from `submissions`."""
+    """A user's command was read from `submissions`."""
 
     submission: Submission
-    action: MessageSent | VoteCast
+    action: CommandAction
     digest: str = ""
     """A hash of the action, which distinguishes a repetition from another command under the same key."""
 

@@ -156,6 +156,8 @@ class Budget(_Spec, frozen=True, kw_only=True):
     usd: float = 0.0
     tokens: int = 0
     seconds: int = 0
+    task_usd: float = 0.0
+    """A task that has cost this much is stopped before its next model call, and the job goes on."""
 
 
 class RetriedTask(_Spec, frozen=True, kw_only=True):
@@ -197,6 +199,8 @@ class Retry(_Spec, frozen=True, kw_only=True):
     follow_up: str = ""
     """The key under which the job is submitted, if it takes messages to finished agents."""
     answers: tuple[CarriedAnswer, ...] = ()
+    rules: tuple[UserMessage, ...] = ()
+    """The rules that users have given to all agents of the earlier job."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):
@@ -323,6 +327,8 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The number of tasks after which a campaign waits for a person's approval; 0: it does not wait."""
     forbid_silencing: bool = False
     """A campaign's change never lands if it silences the finder, changes its settings or deletes a file."""
+    escalate: str = ""
+    """The role that takes over an author's task if that fails, with its draft and the reason."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

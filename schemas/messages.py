@@ -5,6 +5,8 @@ import msgspec
 MAX_MESSAGE_BYTES = 50_000
 MAX_UNREAD_BYTES = 200_000
 """The size of all messages that wait for one agent. They travel in the record of its task."""
+MAX_RULES_BYTES = 20_000
+"""The size of all rules of a job, which travel in the record of each task."""
 MAX_QUESTION_CHARS = 4_000
 MAX_QUESTIONS = 3
 """Questions that the agent of one task may ask."""
@@ -21,9 +23,13 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The agent's question, if the message answers one."""
     is_follow_up: bool = False
     """The task was done when the message came, so the message asks for a change of its own."""
+    is_rule: bool = False
+    """The message went to all agents of the job."""
 
     def __str__(self) -> str:
         """Return the message as agents and reviewers get it."""
+        if self.is_rule:
+            return f"A rule from the user, for all tasks of this job:\n{self.text}"
         if self.question:
             return f"The question was: {self.question}\n\nThe user's answer:\n{self.text}"
         return f"A message from the user:\n{self.text}"

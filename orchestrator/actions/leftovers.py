@@ -42,7 +42,9 @@ class Leftovers:
             )
         units = sorted(job.units.values(), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
-            return with_free_choice(job, replace(spec, retry=replace(spec.retry, job=job.job_id)))
+            return with_free_choice(
+                job, replace(spec, retry=replace(spec.retry, job=job.job_id, rules=job.rules))
+            )
         unfinished = [unit for unit in units if not self._is_finished(unit)]
         tasks: list[TaskSpec] = []
         retried: list[RetriedTask] = []
@@ -53,7 +55,7 @@ class Leftovers:
                 tasks.append(task)
         retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried), follow_up=spec.retry.follow_up)
         states = (job.tasks[task_id] for unit in unfinished or units for task_id in _first_tasks(unit))
-        retry = replace(retry, answers=carry_answers(job, states))
+        retry = replace(retry, answers=carry_answers(job, states), rules=job.rules)
         left = {task.id for task in tasks}
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
         spec = with_tasks(spec, tasks, retry)

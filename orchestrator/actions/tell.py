@@ -1,4 +1,7 @@
-"""Sends a message or an answer to the agent of a task, or plans the follow-up if its job has ended."""
+"""Sends a message or an answer to the agent of a task, or plans the follow-up if its job has ended.
+
+A rule is a message to all agents of a job.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -9,9 +12,9 @@ from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
-from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_task, task_in
+from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.commands import AnswerCommand, TellCommand
+from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -77,6 +80,22 @@ async def tell(
         raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")
     key = "" if seen is None else ids.derived("message", task.task_id, seen, text)
     return Told(job, task, await send_command(fleet, command, key))
+
+
+async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
+    """Give a rule to the running and later agents of a job, or of its latest retry. Return that job.
+
+    Raises:
+        BadInput: the text is empty, the job's rules would be too long, or the job has ended.
+        Unavailable: no orchestrator answers.
+    """
+    check_text(text)
+    job = latest_retry(job, await fleet.jobs().jobs())
+    if job.ended:
+        remedy = "Name a task to have its agent go on, or add the rule while `convoy retry` runs"
+        raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
+    await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
+    return job
 
 
 def _command_for(

@@ -18,9 +18,11 @@ from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, p
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
+from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs
+from codeconvoy.schemas.job.rules import check_rules
 from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.job_spec import (
     MAX_PARALLEL,
@@ -145,7 +147,8 @@ def roles_asked(spec: JobSpec) -> tuple[str, ...]:
     tasks = (task.role for task in spec.tasks)
     judges = (*stages.review, *stages.test) if JobMode.FILES in spec.mode else ()
     merger = (stages.merge,) if _merges(spec) else ()
-    return tuple(dict.fromkeys((*planner, *edits, *tasks, *judges, *merger, *spec.accept.roles)))
+    stronger = (spec.escalate,) if spec.escalate else ()
+    return tuple(dict.fromkeys((*planner, *edits, *tasks, *stronger, *judges, *merger, *spec.accept.roles)))
 
 
 def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
@@ -180,6 +183,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from order_problems(spec.tasks[:MAX_TASKS_PER_JOB])
     yield from planning_problems(spec, roles)
     yield from _pipeline(spec, roles)
+    yield from _escalation(spec, roles)
     yield from accept_problems(spec, roles)
     yield from protect_problems(spec)
     yield from pull_request_problems(spec)
@@ -287,6 +291,22 @@ def _pipeline(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         )
 
 
+def _escalation(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
+    """The stronger role must be able to do each task, and be another one than has failed."""
+    if not (name := spec.escalate):
+        return
+    yield from _role(name, "escalate", RoleKind.EDIT, roles)
+    if name in roles and roles[name].needs_path and JobMode.GOALS in spec.mode:
+        fit = ", ".join(sorted(role.name for role in roles.values() if not role.needs_path))
+        reason = f"role {name!r} only edits files that are named"
+        yield BadInput("escalate", reason, f"Use a coding agent: {fit or 'none yet'}")
+    generators = spec.pipeline.generate if spec.files or not spec.tasks else ()
+    is_continued = bool(spec.retry.job or spec.retry.follow_up)  # its tasks may all be escalated ones
+    if {*generators, *(task.role for task in spec.tasks)} == {name} and not is_continued:
+        reason = f"{name!r} does all tasks already"
+        yield BadInput("escalate", reason, "Name a stronger role: `convoy roles` lists them")
+
+
 def _role(name: str, field: str, kind: RoleKind, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     role = roles.get(name)
     if role is None:
@@ -358,6 +378,10 @@ def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 
 def _retry(spec: JobSpec) -> Iterator[BadInput]:
+    try:
+        check_rules(spec.retry.rules)
+    except BadInput as bad:
+        yield BadInput("retry.rules", bad.reason, "Use `convoy retry`")
     for i, task in enumerate(spec.retry.tasks):
         field = f"retry.tasks[{i}]"
         if not 0 <= task.index < len(spec.tasks):
@@ -376,6 +400,7 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
         ("deadline_seconds", spec.deadline_seconds, 1, MAX_SECONDS),
         ("human.deadline_seconds", spec.human.deadline_seconds, 1, MAX_SECONDS),
         ("budget.usd", spec.budget.usd, 0, MAX_NUMBER),
+        ("budget.task_usd", spec.budget.task_usd, 0, MAX_NUMBER),
         ("budget.tokens", spec.budget.tokens, 0, 2**53),
         ("budget.seconds", spec.budget.seconds, 0, MAX_SECONDS),
         ("parallel", spec.parallel, 0, MAX_PARALLEL),
@@ -388,7 +413,7 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
 
 def _prices(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     """A budget needs to know what each model of the job costs, before a call is made."""
-    if not (spec.budget.usd > 0 or spec.budget.tokens > 0):
+    if not (limits_money(spec.budget) or spec.budget.tokens > 0):
         return
     for role in (roles[name] for name in roles_asked(spec) if name in roles):
         if "login" in role.options:

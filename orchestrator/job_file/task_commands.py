@@ -1,17 +1,18 @@
-"""Parses and validates the commands about tasks: tell, answer, approve and reject."""
+"""Parses and validates the commands about tasks and running jobs."""
 
 import re
 from collections.abc import Mapping
 
 import msgspec
 
-from codeconvoy.schemas.commands import AnswerCommand, TaskCommand, TellCommand
+from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TaskCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 _FIELDS = (
-    "Give command (tell, answer, approve or reject), job_id, task_id and text; for an answer also question"
+    "Give command (tell, answer, approve, reject, cancel, retry or rule), job_id, task_id and text; "
+    "an answer also has question, a retry no text, and a rule no task_id"
 )
 
 
@@ -26,10 +27,12 @@ def read_command(fields: Mapping[str, object]) -> TaskCommand:
     except (msgspec.ValidationError, UnicodeError) as error:
         raise BadInput("command", str(error), _FIELDS) from error
     for name in ("job_id", "task_id", "by"):
-        if not getattr(command, name).isprintable():
+        if not getattr(command, name, "").isprintable():
             raise BadInput(name, "it holds a character that is not printable", "Leave that out")
-    if command.text or isinstance(command, TellCommand | AnswerCommand):
-        check_text(command.text)
+    if (text := getattr(command, "text", "")) or isinstance(
+        command, TellCommand | AnswerCommand | RuleCommand
+    ):
+        check_text(text)
     return command
 
 

@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import first_line, short_goal
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.escalation import taking_over
 from codeconvoy.schemas.job.state import JobState, Stage, TaskStatus, Unit
 from codeconvoy.schemas.job.work_kinds import kind_of
 
@@ -129,6 +130,9 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait, state = author.wait, author.state
     if wait is not None and not (wait.reason == NO_WORKER_YET and state.reason):
         return _waiting_standing(author, wait)
+    if (earlier := state.control.escalated_from) and state.reason.startswith(taking_over(earlier)):
+        why = sentence(state.reason.removeprefix(taking_over(earlier)))
+        return GoalState.SENT_BACK, f"{state.task.role} takes over: {why}"
     if state.strategy is Strategy.REWORK:
         return GoalState.SENT_BACK, "sent back: it conflicts with other work"
     if state.reason:
@@ -174,6 +178,8 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
         status, reason = unfinished.state.status, sentence(unfinished.state.reason or unfinished.trouble)
         if status is TaskStatus.FAILED:
             return GoalState.FAILED, f"failed: {reason}"
+        if unfinished.state.is_stopped:
+            return GoalState.STOPPED, first_line(unfinished.state.reason)
         word = "skipped" if status is TaskStatus.SKIPPED else "stopped"
         return GoalState.STOPPED, f"{word}: {reason}" if reason else word
     if unit.stage is Stage.FAILED:

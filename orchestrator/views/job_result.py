@@ -4,16 +4,16 @@ A job, its retries and its follow-ups count as one piece of work while they shar
 """
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.drafts import rescue_id
-from codeconvoy.orchestrator.views.lookup import latest_retry, related_jobs
+from codeconvoy.orchestrator.views.lookup import latest_retry, latest_tasks, related_jobs
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job.state import JobState, Stage
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.schemas.results import Worked
@@ -62,13 +62,29 @@ class JobChanges:
         job, short = self.latest, self.latest.job_id[:SHORT_ID]
         if not job.ended:
             return [f"Job {short} is still {job.status}, so more may land"]
-        notes = []
-        if job.status is not JobStatus.SUCCEEDED:
-            notes.append(f"Job {short} has not finished its work ({job.status}): convoy retry {short}")
+        unfinished = ((one.job_id[:SHORT_ID], one.status) for one in self._unfinished())
+        notes = [
+            f"Job {one} has not finished its work ({end}): convoy retry {one}" for one, end in unfinished
+        ]
         published = self.workspace.published.change if self.workspace and self.workspace.published else 0
         if withheld := sum(change.number > published for change in self.own):
             notes.append(f"The result branch lacks {counted(withheld, 'change')}: convoy publish {short}")
         return notes
+
+    def _unfinished(self) -> Iterator[JobState]:
+        """Yield the jobs that have not succeeded, unless later ones have taken over all that they left."""
+        retried = {job.spec.retry.job for job in self.jobs if job.spec}
+        latest = latest_tasks(self.jobs)
+        for job in self.jobs:
+            authors = (
+                task_id
+                for unit in job.units.values()
+                if unit.stage is not Stage.DONE
+                for task_id in unit.authors
+            )
+            has_rest = job is self.latest or any(latest[task_id][0] is job for task_id in authors)
+            if has_rest and job.status is not JobStatus.SUCCEEDED and job.job_id not in retried:
+                yield job
 
 
 @dataclass(frozen=True, slots=True)

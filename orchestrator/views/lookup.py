@@ -126,6 +126,29 @@ def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
     return found
 
 
+async def find_job_or_task(
+    projection: Jobs, wanted: str | None, *, prefers_task: bool = False
+) -> tuple[JobState, TaskState | None]:
+    """Return the job that an id names, or the task that it names with its job; the latest job for None.
+
+    A task's `id` in a job file comes first. Characters that begin both kinds of ids mean the preferred kind.
+
+    Raises:
+        BadInput: there is none, or there are several.
+    """
+    if wanted is not None and wanted.strip():
+        jobs = await projection.jobs()
+        tasks = [state for job in jobs for state in job.tasks.values()]
+        is_job = any(job.job_id.startswith(wanted) for job in jobs)
+        is_task = any(state.task.task_id.startswith(wanted) for state in tasks)
+        if any(state.name == wanted for state in tasks) or (is_task and (prefers_task or not is_job)):
+            return task_in(jobs, wanted)
+        if not is_job and len(wanted) != ID_LENGTH:  # a whole id may be of a job that was just submitted
+            remedy = "`convoy jobs` lists the jobs, and `convoy tasks JOB` their tasks"
+            raise BadInput("TASK" if prefers_task else "job", f"there is no job or task {wanted!r}", remedy)
+    return await find_job(projection, wanted), None
+
+
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:
     """Return the only job whose id begins with `wanted`; the latest job for None.
 

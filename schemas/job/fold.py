@@ -30,6 +30,7 @@ from codeconvoy.schemas.job.restore import on_restored
 from codeconvoy.schemas.job.rounds import on_answered
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Command, Step
+from codeconvoy.schemas.job.stopping import count_call, stop_costly_rounds, stop_if_over_limit
 from codeconvoy.schemas.job.talk import deliver_messages, give_up_questions
 from codeconvoy.schemas.job.task_commands import on_command
 from codeconvoy.schemas.job_facts import (
@@ -57,7 +58,9 @@ from codeconvoy.schemas.job_facts import (
 )
 
 PASSES: tuple[Callable[[Step], None], ...] = (
-    deliver_messages,  # first: a unit that it reopens must not count as a need that is met
+    stop_costly_rounds,  # first: the units that it ends may get a message, and have dependants
+    deliver_messages,  # a unit that it reopens must not count as a need that is met
+    stop_costly_rounds,  # again, for the rounds that messages have begun
     follow_needs,  # the tasks that it starts are work to do, so a question may stay open
     give_up_questions,  # only now is it known whether the job has anything else to do
     follow_needs,  # again, to skip the dependants of the tasks whose questions were given up
@@ -140,6 +143,10 @@ def _on_call(step: Step, fact: CallBegun | CallEnded, timestamp: int) -> None:
     """Count what a model call costs, also if that is known only after the job's end."""
     ledger = step.job.ledger
     if isinstance(fact, CallBegun):
-        step.change(ledger=budget.began(ledger, fact.call_id, fact.worst, timestamp))
+        step.change(ledger=budget.began(ledger, fact.call_id, fact.worst, timestamp, fact.task_id))
+        if fact.call_id not in ledger.open:
+            stop_if_over_limit(step, fact.task_id, fact.round)
     else:
+        if (call := ledger.open.get(fact.call_id)) is not None:
+            count_call(step, call.task_id, fact.spent)
         step.change(ledger=budget.ended(ledger, fact.call_id, fact.spent, fact.assumed))

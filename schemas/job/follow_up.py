@@ -5,10 +5,11 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.need_answers import carry_answers
 from codeconvoy.schemas.job.needs import unmet_needs
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_spec import JobSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.tasks import EditWork, ImportWork
 
@@ -40,9 +41,14 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
                 priority=task.priority,
             )
         )
-        retried = RetriedTask(index=index, continues=(task.task_id, *work.continues), messages=work.messages)
+        retried = RetriedTask(
+            index=index,
+            continues=(task.task_id, *work.continues),
+            messages=work.messages,
+            feedback="".join(work.feedback[-1:])[:MAX_REASON_CHARS] * (state.status is not TaskStatus.DONE),
+        )
         continued.append(with_veto(job, state, retried))
-    retry = Retry(tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states))
+    retry = Retry(tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rules)
     return with_free_choice(job, with_tasks(job.spec, tasks, retry))
 
 
@@ -54,7 +60,10 @@ def _unblocked(job: JobState, states: Sequence[TaskState]) -> Iterator[TaskState
         for task_id in pending.pop().dependencies.dependants:
             state = job.tasks[task_id]
             is_candidate = (
-                state.is_blocked and isinstance(state.task.work, EditWork) and task_id not in included
+                state.is_blocked
+                and not state.is_stopped
+                and isinstance(state.task.work, EditWork)
+                and task_id not in included
             )
             if is_candidate and all(need.task.task_id in included for need in unmet_needs(job, state)):
                 included.add(task_id)

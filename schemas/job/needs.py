@@ -85,6 +85,7 @@ def _start_or_skip(step: Step, state: TaskState) -> None:
         step.resume(replace(state, dependencies=state.dependencies.updated(is_blocked=False)))
     elif failed := next((need for need in unmet if _has_ended(step, state, need)), None):
         outcome = "was skipped" if failed.status is TaskStatus.SKIPPED else "failed"
+        outcome = "was stopped" if failed.is_stopped else outcome
         step.move(state, TaskEvent.SKIPPED, reason=f"it needs {failed.name!r}, which {outcome}")
         advance(step, state.unit)
 

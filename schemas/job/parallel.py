@@ -20,7 +20,7 @@ def limit_agents(step: Step) -> None:
     if not step.spec.parallel:
         return
     queue = list(step.job.slots.queue)
-    for task_id in step.take_dispatched(_starts_agent):
+    for task_id in step.take_dispatched(starts_agent):
         step.suspend(step.tasks[task_id], TaskEvent.BLOCKED)
         insort(queue, task_id, key=lambda one: -step.tasks[one].task.priority)
     at_work = (*_AT_WORK, TaskStatus.QUEUED) if step.spec.parallel == 1 else _AT_WORK
@@ -38,5 +38,6 @@ def limit_agents(step: Step) -> None:
     step.change(slots=AgentSlots(queue=tuple(queue), working=tuple(working)))
 
 
-def _starts_agent(task: Task) -> bool:
+def starts_agent(task: Task) -> bool:
+    """Return whether a dispatch has an agent work on a round."""
     return not (task.role in SERVICE_ROLES or task.is_last_call or isinstance(task.work, MergeWork))

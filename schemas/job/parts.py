@@ -10,7 +10,7 @@ import msgspec
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job_facts import MergeBegun, Submission
-from codeconvoy.schemas.messages import AgentQuestion
+from codeconvoy.schemas.messages import AgentQuestion, UserMessage
 from codeconvoy.schemas.votes import Approval, Ballot, HeldProposal
 
 NEVER = 2**63 - 1
@@ -76,6 +76,8 @@ class InboxState(Part, frozen=True, kw_only=True):
     """The ids of the tasks that may need another round for a message."""
     has_questions: bool = False
     """If false, no task waits for an answer."""
+    rules: tuple[UserMessage, ...] = ()
+    """The rules that users have given to all agents of this job. See `rules`."""
 
 
 class WorkPause(Part, frozen=True, kw_only=True):
@@ -186,6 +188,17 @@ class ConversationState(Part, frozen=True, kw_only=True):
     """The agent's question, while it has no answer."""
     delivered: int = 0
     """The number of the last message that the agent has read."""
+
+
+class TaskControl(Part, frozen=True, kw_only=True):
+    """Why a task was stopped, or has another role. The rules are in `stopping` and `escalation`."""
+
+    stop_reason: str = ""
+    """Set from the request to stop the task until it is continued, unless it lands first."""
+    nano_usd: int = 0
+    """The cost of its calls since it was last continued, if the job limits that."""
+    escalated_from: str = ""
+    """The role that has failed at the task."""
 
 
 class ExtraRounds(Part, frozen=True, kw_only=True):

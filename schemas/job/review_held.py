@@ -16,6 +16,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.earlier_votes import with_votes
+from codeconvoy.schemas.job.escalation import escalate
 from codeconvoy.schemas.job.parts import Acceptance
 from codeconvoy.schemas.job.review import Panel, Poll, Subject, continue_review, start_review
 from codeconvoy.schemas.job.stages import advance
@@ -220,7 +221,7 @@ class ReviewedProposal(Subject):
         feedback = feedback[:MAX_FEEDBACK_CHARS]
         if self._author.task.round <= self.step.last_round(self._author):
             self.step.resume(self._author, feedback)
-        else:
+        elif not escalate(self.step, self._author, feedback):
             self._change_work(feedback=(feedback,))  # `convoy retry` passes it on
             self.discard(feedback)
 

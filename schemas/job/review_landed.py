@@ -12,6 +12,7 @@ from typing_extensions import override
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.earlier_votes import with_votes, without_votes
+from codeconvoy.schemas.job.escalation import escalate
 from codeconvoy.schemas.job.review import Panel, Poll, Subject
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step, more
@@ -28,7 +29,8 @@ MAX_OBSTACLES = 20
 
 def failures_of(states: Sequence[TaskState]) -> str:
     """Describe the tasks that are not done; empty if all are."""
-    return "; ".join(f"{one.task.role}: {one.reason}" for one in states if one.status is not TaskStatus.DONE)
+    unfinished = (one for one in states if one.status is not TaskStatus.DONE)
+    return "; ".join(one.reason if one.is_stopped else f"{one.task.role}: {one.reason}" for one in unfinished)
 
 
 class ReviewedFile(Subject):
@@ -210,9 +212,10 @@ class ReviewedFile(Subject):
     def reject(self, feedback: str) -> None:
         if self.step.can_retry(author := self._last_author):
             self.step.send_again(author, feedback)
-            self._enter(Stage.GENERATE, author.task.task_id, reason=feedback)
-        else:
+        elif not escalate(self.step, author, feedback):
             self.discard(feedback)
+            return
+        self._enter(Stage.GENERATE, author.task.task_id, reason=feedback)
 
     @override
     def discard(self, reason: str) -> None:

@@ -10,6 +10,7 @@ from codeconvoy.schemas.job.cost import round_cost
 from codeconvoy.schemas.job.deadlines import current
 from codeconvoy.schemas.job.earlier_votes import after_round
 from codeconvoy.schemas.job.ends import end_by_budget
+from codeconvoy.schemas.job.escalation import can_escalate, escalate
 from codeconvoy.schemas.job.gate import check_feedback, conflict_advice
 from codeconvoy.schemas.job.plan import field_of, on_imported, on_planned, on_preflight
 from codeconvoy.schemas.job.preflight import is_preflight
@@ -18,7 +19,8 @@ from codeconvoy.schemas.job.review_held import advance_held, on_held
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step, more, strategies_for
-from codeconvoy.schemas.job.talk import on_asked
+from codeconvoy.schemas.job.stopping import end_stopped, with_cost_stop
+from codeconvoy.schemas.job.talk import note_missed_rules, on_asked
 from codeconvoy.schemas.job.weakening import after_failed_check, questioned, weakening_feedback
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import (
@@ -62,10 +64,20 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
     if isinstance(fact.result, Worked | Asked) and fact.result.delivered > state.delivered:
         conversation = state.conversation.updated(delivered=fact.result.delivered)
         state = msgspec.structs.replace(state, conversation=conversation)
-    state = after_round(state, fact)
-    if has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:
+    _on_outcome(step, after_round(state, fact), fact)
+    advance_held(step, state.author)
+
+
+def _on_outcome(step: Step, state: TaskState, fact: RoundAnswered) -> None:
+    answer, has_landed = fact.answer, fact.answer.kind is AnswerKind.LANDED
+    if answer.kind is AnswerKind.VOID and not answer.is_over_budget:
+        state = with_cost_stop(step, state)
+    if state.is_stopped and (not has_landed or isinstance(fact.result, Asked)):
+        end_stopped(step, state)
+    elif has_landed and isinstance(fact.result, Asked) and kind_of(state.task.work).takes_messages:
         on_asked(step, state, fact.result)
     elif has_landed:
+        note_missed_rules(step, state)
         _on_landed(step, state, fact)
     elif answer.check_output or answer.weakened:
         (_on_weakened if answer.weakened else _on_check_failed)(step, state, answer)
@@ -75,7 +87,6 @@ def on_answered(step: Step, fact: RoundAnswered) -> None:
         on_held(step, state, answer)
     else:
         _on_not_landed(step, state, answer)
-    advance_held(step, state.author)
 
 
 def _count_proposal(step: Step, state: TaskState, fact: RoundAnswered) -> None:
@@ -149,6 +160,7 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
             result=result,
             change=fact.answer.change,
             conflict=state.conflict.cleared(),
+            control=state.control.updated(stop_reason=""),  # the request to stop it came too late
             reason="",
             troubles=(),
         )
@@ -191,7 +203,7 @@ def _go_on(step: Step, state: TaskState, result: Result) -> None:
 def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
     """Have the author mend a proposal that breaks the check. That costs a round."""
     step.count(failed_checks=1)
-    feedback = check_feedback(answer, is_final=not step.can_retry(state))
+    feedback = check_feedback(answer, is_final=not (step.can_retry(state) or can_escalate(step, state)))
     if step.can_retry(state):
         step.send_again(state if answer.misses_quota else after_failed_check(state), feedback)
     elif state.suspended_by is TaskEvent.NEEDS_PERSON and step.job.ends_as is None:
@@ -304,6 +316,11 @@ def _may_help(state: TaskState, answer: Answer) -> bool:
 
 
 def _fail(step: Step, state: TaskState, reason: str) -> None:
+    if state.is_stopped:
+        end_stopped(step, state)
+        return
+    if escalate(step, state, reason):
+        return
     has_given_up = step.job.ends_as is not None and state.status is TaskStatus.VOIDED
     step.move(state, TaskEvent.CANCELLED if has_given_up else TaskEvent.FAILED, reason=reason)
     if kind_of(state.task.work).is_essential:

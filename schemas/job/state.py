@@ -79,7 +79,7 @@ class TaskEvent(StrEnum):
     MERGE_BEGUN = "merge begun"
     QUEUED = "proposal queued"
     LATE = "deadline passed"
-    GIVEN_UP = "job gives up"
+    GIVEN_UP = "job gives up, or task is stopped"
     LANDED = "landed"
     HELD = "proposal held"
     ACCEPTED = "accepted"
@@ -87,7 +87,7 @@ class TaskEvent(StrEnum):
     NEEDS_PERSON = "next round, by a person"
     ASKED = "agent asks"
     FAILED = "no round left"
-    CANCELLED = "job has given up"
+    CANCELLED = "job has given up, or task was stopped"
 
 
 _OVER = (TaskStatus.DONE, TaskStatus.FAILED, TaskStatus.CANCELLED, TaskStatus.SKIPPED)
@@ -129,6 +129,9 @@ TRANSITIONS: Mapping[tuple[TaskStatus, TaskEvent], TaskStatus] = {
     **{(status, event): to for status in _OPEN for event, to in _ANSWERED.items()},
     (TaskStatus.DONE, TaskEvent.NEXT_ROUND): TaskStatus.DISPATCHED,
     (TaskStatus.FAILED, TaskEvent.NEXT_ROUND): TaskStatus.DISPATCHED,
+    (TaskStatus.CANCELLED, TaskEvent.NEXT_ROUND): TaskStatus.DISPATCHED,
+    (TaskStatus.CANCELLED, TaskEvent.BLOCKED): TaskStatus.WAITING,
+    (TaskStatus.SKIPPED, TaskEvent.BLOCKED): TaskStatus.WAITING,
 }
 """The next status after each event. Other events are ignored, since facts can come late or twice."""
 
@@ -210,6 +213,12 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     discussion: parts.Discussion = parts.Discussion()
     conversation: parts.ConversationState = parts.ConversationState()
     extra_rounds: parts.ExtraRounds = parts.ExtraRounds()
+    control: parts.TaskControl = parts.TaskControl()
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether a person or the limit of cost has stopped the task. Its round may still be open."""
+        return bool(self.control.stop_reason)
 
     @property
     def needs(self) -> tuple[str, ...]:
@@ -412,6 +421,11 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     def refusal(self) -> Refusal | None:
         """The reason why the job could not begin."""
         return self.submissions.refusal
+
+    @property
+    def rules(self) -> tuple[UserMessage, ...]:
+        """The rules for all agents, with those of the job that this one continues."""
+        return (*(self.spec.retry.rules if self.spec else ()), *self.inbox.rules)
 
     @property
     def is_closed(self) -> bool:

@@ -7,11 +7,13 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.campaign_records import Quota
+from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.job.delay_causes import noted
 from codeconvoy.schemas.job.parts import NEVER, Discussion
+from codeconvoy.schemas.job.rules import with_rules
 from codeconvoy.schemas.job.state import (
     MERGE_ROLE,
     NO_TURN,
@@ -40,6 +42,7 @@ MAX_END_CHARS = 10_000
 """The length of the reason that a job ends with, which goes into its last fact."""
 MAX_OVERTAKEN = 8
 """Rounds of a review, test run or rework that don't count, since its file changed meanwhile."""
+_UNFINISHED = (TaskStatus.FAILED, TaskStatus.CANCELLED)
 _WAITS_FOR_TASKS = (TaskStatus.WAITING, TaskStatus.HELD)
 """These statuses have no deadline: those of other tasks limit the wait."""
 
@@ -254,7 +257,7 @@ class Step:
                 conversation = state.conversation.updated(delivered=task.last_message)
                 self.move(state, TaskEvent.LANDED, change=self.job.change, conversation=conversation)
                 return
-        self.put_task(state)
+        self.put_task(state := with_rules(state, self.job.rules))
         self.commands.append(Dispatch(state.task))
 
     def send_to_service(self, task_id: str, work: Work, path: str = "", unit: str = "") -> None:
@@ -288,7 +291,7 @@ class Step:
         if state.suspended_by is not TaskEvent.BLOCKED:
             self._dispatch_round(state, feedback)
             return
-        task = msgspec.structs.replace(state.task, after=self.job.change)
+        task = msgspec.structs.replace(with_rules(state, self.job.rules).task, after=self.job.change)
         self.move(state, TaskEvent.STARTED, task=task, suspended_by=None)
         self.commands.append(Dispatch(task))
 
@@ -301,13 +304,13 @@ class Step:
     def _dispatch_round(self, state: TaskState, why: str | None, strategy: Strategy | None = None) -> None:
         if why is not None:
             self.count(reworks=1)
-        elif state.status is not TaskStatus.FAILED:  # the agent has dealt with all earlier feedback
+        elif state.status not in _UNFINISHED:  # the agent has dealt with all earlier feedback
             work = msgspec.structs.replace(state.task.work, feedback=())
             terms = msgspec.structs.replace(state.task.terms, has_failed_check=False, was_questioned=False)
             task = msgspec.structs.replace(state.task, work=work, terms=terms)
             state = msgspec.structs.replace(state, task=task)
         again = self.move(
-            self._briefed(state, why),
+            self._with_rest_of_limit(with_rules(self._briefed(state, why), self.job.rules)),
             TaskEvent.NEXT_ROUND,
             suspended_by=None,
             conflict=state.conflict.updated(merge=None, strategy=strategy),
@@ -334,6 +337,16 @@ class Step:
         terms = msgspec.structs.replace(state.task.terms, is_last_round=not self.can_retry(state))
         return msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, terms=terms))
 
+    def _with_rest_of_limit(self, state: TaskState) -> TaskState:
+        """Return the task with terms that state what its next round may cost."""
+        if not (limit := self.spec.budget.task_usd):
+            return state
+        rest = max(1 / NANO, limit - state.control.nano_usd / NANO)  # 0 would be no limit
+        terms = msgspec.structs.replace(
+            state.task.terms, budget=msgspec.structs.replace(self.spec.budget, task_usd=rest)
+        )
+        return msgspec.structs.replace(state, task=msgspec.structs.replace(state.task, terms=terms))
+
     def trouble(self, state: TaskState, reason: str) -> TaskState:
         """Remember what kept a task from being done."""
         troubles = noted(state.troubles, reason[:MAX_REASON_CHARS], state.task.round)
@@ -345,7 +358,11 @@ class Step:
     def last_round(self, state: TaskState) -> int:
         """Return the last round that a task may begin; 0: none. A job whose end is decided only publishes."""
         kind, extra = kind_of(state.task.work), state.extra_rounds
-        if state.is_blocked or (self.job.ends_as is not None and not kind.survives_cancel):
+        if (
+            state.is_blocked
+            or state.is_stopped
+            or (self.job.ends_as is not None and not kind.survives_cancel)
+        ):
             return 0
         return self.spec.max_rounds + kind.extra_rounds + extra.free + min(extra.overtaken, MAX_OVERTAKEN)
 

@@ -12,11 +12,13 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.campaign.tasks import without_claims
+from codeconvoy.schemas.job.resuming import resume_task
+from codeconvoy.schemas.job.rules import check_rules, with_rules
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import MessageSent
+from codeconvoy.schemas.job_facts import MessageSent, RuleAdded
 from codeconvoy.schemas.messages import (
     MAX_QUESTION_CHARS,
     MAX_QUESTIONS,
@@ -56,7 +58,11 @@ def _check_recipient(state: TaskState, sent: MessageSent) -> None:
     if sent.question and (question is None or question.number != sent.question):
         reason = f"task {task.task_id} has no open question" + f" {sent.question}" * (question is not None)
         raise BadInput("question", reason, "It may be answered already. `convoy tell` sends a message anyway")
-    if question is None and state.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED):
+    if (
+        question is None
+        and not state.is_stopped
+        and state.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
+    ):
         remedy = f"Continue its job first: convoy retry {task.job_id}"
         raise BadInput("task_id", f"task {task.task_id} was {state.status}", remedy)
 
@@ -90,11 +96,35 @@ def on_message(step: Step, state: TaskState, sent: MessageSent) -> None:
         BadInput: the task can't take it.
     """
     state = with_message(state, sent)
+    if state.is_stopped:
+        resume_task(step, state)
+        return
     step.put_task(state)
     if state.status is TaskStatus.ASKING:
         end_wait(step, state)
     elif sent.task_id not in step.job.inbox.addressed:
         step.change(inbox=step.job.inbox.updated(addressed=(*step.job.inbox.addressed, sent.task_id)))
+
+
+def on_rule(step: Step, added: RuleAdded) -> None:
+    """Add a rule for all agents. Those of dispatched rounds find it among their messages.
+
+    Raises:
+        BadInput: the job's rules would be too long.
+    """
+    rule = UserMessage(number=0, text=added.text, by=added.by, is_rule=True)
+    check_rules((*step.job.rules, rule))
+    step.change(inbox=step.job.inbox.updated(rules=(*step.job.inbox.rules, rule)))
+    for state in list(step.tasks.values()):
+        if state.status is TaskStatus.DISPATCHED and kind_of(state.task.work).takes_messages:
+            step.put_task(with_rules(state, step.job.rules))
+
+
+def note_missed_rules(step: Step, state: TaskState) -> None:
+    """Have a task that lands without a rule get another round, as for any other message."""
+    task_id, inbox = state.task.task_id, step.job.inbox
+    if any(one.is_rule for one in state.unread) and task_id not in inbox.addressed:
+        step.change(inbox=inbox.updated(addressed=(*inbox.addressed, task_id)))
 
 
 def deliver_messages(step: Step) -> None:

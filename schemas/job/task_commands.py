@@ -6,13 +6,23 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job.resuming import resume_task
 from codeconvoy.schemas.job.review_held import advance_held
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.step import AnswerSubmission, StartFollowUp, Step
-from codeconvoy.schemas.job.talk import on_message, with_message
+from codeconvoy.schemas.job.stopping import author_of, on_stop_requested
+from codeconvoy.schemas.job.talk import on_message, on_rule, with_message, without_answer
 from codeconvoy.schemas.job.voting import on_vote_cast
-from codeconvoy.schemas.job_facts import CommandSubmitted, JobStatus, MessageSent, VoteCast
+from codeconvoy.schemas.job_facts import (
+    CommandSubmitted,
+    JobStatus,
+    MessageSent,
+    ResumeRequested,
+    RuleAdded,
+    StopRequested,
+    VoteCast,
+)
 
 MAX_COMMANDS = 1_000
 """Commands for one task. Each is remembered, to recognise its repetitions."""
@@ -34,6 +44,14 @@ def on_command(step: Step, fact: CommandSubmitted) -> None:
 
 def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollowUp:
     submission, action = fact.submission, fact.action
+    if step.job.spec is None:
+        remedy = "Give the whole id, as `convoy jobs -o json` prints it"
+        raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
+    if isinstance(action, RuleAdded):
+        if all(rule.text != action.text for rule in step.job.rules):  # else it is a repetition
+            _check_running(step.job, "Continue it with `convoy retry`, and add the rule then")
+            on_rule(step, action)
+        return AnswerSubmission(submission, None)
     state = _find_task(step, action.task_id)
     key = ids.job_id(submission.key, submission.partition, submission.offset)
     if key in state.commands:
@@ -47,18 +65,33 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
         return StartFollowUp(submission, follow_up(step.job, [with_message(state, action)]))
     if len(state.commands) >= MAX_COMMANDS:
         raise BadInput("task_id", f"the task has had {MAX_COMMANDS:,} commands", "Start a new job")
-    if isinstance(action, MessageSent):
-        on_message(step, state, action)
-    else:
-        _vote(step, action)
+    _apply_to_task(step, state, action)
     step.put_task(replace(step.tasks[action.task_id], commands={**state.commands, key: fact.digest}))
     return AnswerSubmission(submission, None)
 
 
+def _apply_to_task(
+    step: Step, state: TaskState, action: MessageSent | StopRequested | ResumeRequested | VoteCast
+) -> None:
+    match action:
+        case MessageSent():
+            on_message(step, state, action)
+        case StopRequested():
+            on_stop_requested(step, state, action)
+        case ResumeRequested():
+            _check_running(step.job, "After its end, `convoy retry` continues the task in a new job")
+            author = author_of(step, state)
+            resume_task(step, author if author.status.is_open else without_answer(author))
+        case VoteCast():
+            _vote(step, action)
+
+
+def _check_running(job: JobState, remedy: str) -> None:
+    if not takes_messages(job):
+        raise BadInput("job_id", "the job has ended" if job.ended else "the job is ending", remedy)
+
+
 def _find_task(step: Step, task_id: str) -> TaskState:
-    if step.job.spec is None:
-        remedy = "Give the whole id, as `convoy jobs -o json` prints it"
-        raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
     if (state := step.tasks.get(task_id)) is None:
         remedy = "Give the whole id, as `convoy tasks -o json` prints it"
         raise BadInput("task_id", f"the job has no task {task_id!r}", remedy)

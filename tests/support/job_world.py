@@ -13,13 +13,13 @@ from codeconvoy.schemas.job.waits import due_facts, next_wait
 from codeconvoy.schemas.job_facts import (
     CancelRequested,
     CloseAnswered,
+    CommandAction,
     CommandSubmitted,
     FactPayload,
     JobFact,
     JobStatus,
     JobSubmitted,
     MergeBegun,
-    MessageSent,
     Queued,
     RoundAnswered,
     Submission,
@@ -327,7 +327,7 @@ class JobWorld:
         return {unit_id: str(unit.stage) for unit_id, unit in self.state.units.items()}
 
 
-def cast(world: JobWorld, action: VoteCast | MessageSent) -> None:
+def cast(world: JobWorld, action: CommandAction) -> None:
     """A user sends a command."""
     world.say(CommandSubmitted(submission=Submission(offset=len(world.log)), action=action))
 

@@ -215,7 +215,9 @@ class MemoryFleet:
         if declared.kind is RoleKind.MERGE:
             return handlers.for_executor(MergeTasks(handlers.files, handlers.records, agent))
         contexts = ContextReader(handlers.files, handlers.records)
-        worker = ContextAgent(agent, contexts, self.moved, agent_id, self.waiters, tracing=self.tracing)
+        worker = ContextAgent(
+            agent, contexts, self.moved, agent_id, self.waiters, tracing=self.tracing, jobs=self.jobs()
+        )
         tasks = AgentTasks(worker, HeldProposals(handlers.files, handlers.records), declared.lens)
         return handlers.for_executor(tasks)
 

@@ -133,7 +133,9 @@ class Handlers:
             return MergeTasks(self.files, self.records, agent)
         contexts, mapper = ContextReader(self.files, self.records), self._mapper(role)
         calls, tracing = chain.metrics.moved, self._fleet.tracing
-        worker = ContextAgent(agent, contexts, calls, self._agent_id, self._waiters, mapper, tracing)
+        worker = ContextAgent(
+            agent, contexts, calls, self._agent_id, self._waiters, mapper, tracing, self._fleet.jobs()
+        )
         return AgentTasks(worker, HeldProposals(self.files, self.records), role.lens)
 
     def _coding_agent_tasks(self, role: Role, chain: Chain, pause: Pause | None) -> Executor:

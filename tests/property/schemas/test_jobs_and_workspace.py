@@ -26,7 +26,9 @@ from codeconvoy.schemas.job_facts import (
     JobStatus,
     JobSubmitted,
     MessageSent,
+    ResumeRequested,
     RoundAnswered,
+    StopRequested,
     Submission,
 )
 from codeconvoy.schemas.job_spec import HumanSpec, JobSpec, Pipeline
@@ -357,3 +359,30 @@ def test_jobs_with_messages_and_questions_end_and_take_each_message_once() -> No
                 assert job.status is not JobStatus.SUCCEEDED or not (state.question or job.addressed), seed
                 answers += sum(bool(one.question) for one in messages)
     assert answers > 20
+
+
+class StoppingFleet(Fleet):
+    """The same, with a user whose requests to stop and continue tasks race with their proposals."""
+
+    @override
+    def _work(self, task: Task) -> None:
+        if isinstance(task.work, EditWork) and self.random.random() < 0.3:
+            for request in (StopRequested, ResumeRequested)[: self.random.randint(1, 2)]:
+                submission = Submission(offset=self.random.getrandbits(40))
+                action = request(task_id=task.task_id, by="me")
+                self._send(task.job_id, CommandSubmitted(submission=submission, action=action))
+        super()._work(task)
+
+
+@pytest.mark.seeded
+def test_a_stop_that_races_with_a_landing_leaves_job_and_workspace_in_agreement() -> None:
+    outcomes: Counter[TaskStatus] = Counter()
+    for seed in seeds(200):
+        fleet = StoppingFleet(seed)
+        fleet.run()
+        assert list(fleet.faults()) == [], f"seed {seed}"
+        for job in fleet.jobs.values():
+            for state in (state for state in job.tasks.values() if state.commands):
+                assert not (state.is_stopped and job.status is JobStatus.SUCCEEDED), f"seed {seed}"
+                outcomes[state.status] += 1
+    assert min(outcomes[TaskStatus.DONE], outcomes[TaskStatus.CANCELLED]) > 20

@@ -175,6 +175,8 @@ class AgentCalls:
         model, parts = asked.model or self._models.role.model, parts_of(asked.document)
         provider = self._models.provider_of(model)
         await self._settled()
+        if self.spent is not None and 0 < self._origin.budget.task_usd <= self.spent.cost_usd:
+            raise AgentError("the task has reached its limit of cost", retryable=True)
         bound, new = await self._most_input(asked, model, parts)
         identity = self._identities.of(asked.target, asked.document, parts)
         origin, number = self._origin, self._delivered[identity]

@@ -22,7 +22,7 @@ from typing import Protocol
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.budget import Amounts, Assumed, Ledger, dollars, has_cap, of_budget
+from codeconvoy.schemas.budget import Amounts, Assumed, Ledger, dollars, has_cap, limits_money, of_budget
 from codeconvoy.schemas.errors import BusError, OverBudget, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.roles import Role
@@ -271,7 +271,7 @@ class BudgetMeter(Meter):
 
 def _price_for(request: Call, role: Role, price: Price | None) -> Price | None:
     """Return the price of a call. A model without any gets one only for a budget in money: it may be free."""
-    needs_one = request.origin is not None and request.origin.budget.usd > 0
+    needs_one = request.origin is not None and limits_money(request.origin.budget)
     return budget_price(role) if price is None and needs_one else price
 
 

@@ -22,7 +22,7 @@ from codeconvoy.workers.agents.model.repo_map.mapper import Mapper
 from codeconvoy.workers.llm.wasted_calls import MovedCalls
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
-from codeconvoy.workers.runtime.projection.protocol import Change, Workspaces
+from codeconvoy.workers.runtime.projection.protocol import Change, Jobs, Workspaces
 from codeconvoy.workers.runtime.projection.workspace_fields import file_field
 from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start, record_rework
 from codeconvoy.workers.tasks.agents.contexts import ContextReader, reviewer_context
@@ -59,6 +59,8 @@ class ContextAgent(TaskAgent):
     mapper: Mapper | None = None
     """Makes the repository's map, if the agent is shown one."""
     tracing: Tracing = OFF
+    jobs: Jobs | None = None
+    """The source of the messages that have come since a task was dispatched."""
 
     @override
     async def close(self) -> None:
@@ -66,6 +68,11 @@ class ContextAgent(TaskAgent):
 
     @override
     async def edit(self, task: Task, work: EditWork) -> Proposed | None:
+        if self.jobs is not None:  # else a rule for a thousand queued tasks would have each done twice
+            sent = await self.jobs.messages(task.job_id, task.task_id)
+            later = (one for one in sent if one.number > task.last_message)
+            work = msgspec.structs.replace(work, messages=(*work.messages, *later))
+            task = msgspec.structs.replace(task, work=work)
         task = msgspec.structs.replace(task, goal=task.amended_goal)
         if (call := await self._call(task, partial(self._read, task, work.also))) is None:
             return None

@@ -9,21 +9,28 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.fold import fold
-from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, TaskStatus
-from codeconvoy.schemas.job.step import AnswerSubmission
+from codeconvoy.schemas.job.parallel import starts_agent
+from codeconvoy.schemas.job.state import MERGE_ROLE, JobState, Stage, TaskStatus
+from codeconvoy.schemas.job.step import AnswerSubmission, Command, Dispatch
 from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.waits import next_wait
 from codeconvoy.schemas.job_facts import (
+    CallBegun,
+    CallEnded,
     CommandSubmitted,
     JobFact,
     JobStatus,
     JobSubmitted,
+    ResumeRequested,
+    RuleAdded,
+    StopRequested,
     Submission,
     VoteCast,
 )
-from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
+from codeconvoy.schemas.job_spec import AcceptSpec, Budget, HumanSpec, JobSpec, Pipeline, TaskKind, TaskSpec
 from codeconvoy.schemas.results import (
     Asked,
     Checked,
@@ -48,7 +55,7 @@ from codeconvoy.schemas.tasks import (
     TrialWork,
 )
 from codeconvoy.workers.runtime.projection import job_fields as job_states
-from tests.support.job_world import JOB, JobWorld, spec
+from tests.support.job_world import JOB, JobWorld, cast, spec
 
 FILES = ("a.py", "b.py")
 SIDE_BY_SIDE = (
@@ -295,3 +302,73 @@ def test_random_runs_reach_every_status_of_a_task() -> None:
         world.drain()
         reached |= {state.status for state in world.state.tasks.values()}
     assert reached == set(TaskStatus)
+
+
+class SteeredWorld(RandomWorld):
+    """The same, with a user who stops and continues tasks and adds rules, and with agents that spend."""
+
+    def __init__(self, job: JobSpec, seed: int) -> None:
+        self.seen: set[str] = set()
+        super().__init__(msgspec.structs.replace(job, escalate="strong", budget=Budget(task_usd=2.0)), seed)
+
+    def happen(self) -> None:
+        task_id = self.random.choice(list(self.state.tasks))
+        match self.random.choices(("other", "stop", "resume", "rule", "call"), (70, 9, 12, 2, 7))[0]:
+            case "stop":
+                self.seen.add(f"stop when {self.state.tasks[task_id].status}")
+                cast(self, StopRequested(task_id=task_id, by="me"))
+            case "resume":
+                stopped = [one for one, state in self.state.tasks.items() if state.is_stopped]
+                cast(self, ResumeRequested(task_id=self.random.choice(stopped or [task_id]), by="me"))
+            case "rule":
+                cast(self, RuleAdded(text=f"rule {len(self.log)}.", by="me"))
+            case "call" if agents := [task for task in self.waiting() if starts_agent(task)]:
+                task, cost, call = self.random.choice(agents), Amounts(nano_usd=NANO), str(len(self.log))
+                self.say(CallBegun(call_id=call, task_id=task.task_id, round=task.round, worst=cost))
+                self.say(CallEnded(call_id=call, spent=cost))
+            case _:
+                super().happen()
+
+    def carry_out(self, command: Command) -> None:
+        if isinstance(command, Dispatch) and starts_agent(task := command.task):
+            state = self.state.tasks[task.task_id]
+            assert not state.is_stopped and state.control.nano_usd < 2 * NANO
+            assert all(task.amended_goal.count(rule.text) == 1 for rule in self.state.rules)
+            assert state.control.escalated_from != "strong"
+            self.seen |= {"escalated"} if task.role == "strong" else set()
+        super().carry_out(command)
+
+
+def _steer(job: JobSpec, seed: int, steps: int) -> SteeredWorld:
+    world = SteeredWorld(job, seed)
+    for _ in range(steps):
+        world.happen()
+    world.drain()
+    state = world.state
+    for task in (task for task in state.tasks.values() if isinstance(task.task.work, EditWork)):
+        assert not task.is_stopped or task.status is TaskStatus.CANCELLED
+        assert task.status is TaskStatus.DONE or state.units[task.unit].stage is not Stage.DONE
+        assert state.status is not JobStatus.SUCCEEDED or (task.status is TaskStatus.DONE and not task.unread)
+        if (
+            task.status is TaskStatus.FAILED
+            and task.reason.endswith("no")
+            and state.status is JobStatus.PARTIAL
+        ):
+            assert task.task.role == "strong"
+    return world
+
+
+@settings(max_examples=150)
+@given(specs(), SEEDS, st.integers(0, 150))
+def test_a_steered_job_ends_and_never_succeeds_without_a_stopped_task(
+    job: JobSpec, seed: int, steps: int
+) -> None:
+    world = _steer(job, seed, steps)
+    _fold_again(world.log, world.state)
+
+
+def test_steered_runs_stop_tasks_in_every_status() -> None:
+    human = HumanSpec(deadline_seconds=100, wait_for_answers=True)
+    jobs = (spec(human=human, parallel=seed % 3, **SHAPES[seed % len(SHAPES)]) for seed in range(150))
+    seen = set().union(*(_steer(job, seed, 60).seen for seed, job in enumerate(jobs)))
+    assert seen == {"escalated", *(f"stop when {status}" for status in TaskStatus)}

@@ -34,7 +34,7 @@ def test_a_call_counts_in_full_until_it_has_ended() -> None:
     world.say(begun("one"), begun("two"))
     assert world.state.ledger.total == WORST + WORST
     assert world.state.ledger.open["one"] == OpenCall(
-        worst=WORST, until=world.now + 1_000 + 1000 * budget.GRACE_SECONDS
+        worst=WORST, until=world.now + 1_000 + 1000 * budget.GRACE_SECONDS, task_id="t"
     )
     world.say(CallEnded(call_id="one", spent=LITTLE))
     assert world.state.ledger.spent == LITTLE

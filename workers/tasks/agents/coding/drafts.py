@@ -12,7 +12,7 @@ import pygit2
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import LeftOut, Proposed, StoredResult
+from codeconvoy.schemas.proposals import LeftOut, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.agents.coding.messages import rebased_message
@@ -42,7 +42,7 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     if earlier := task_ids(task)[1:]:
         # A cancelled job ends before its agents have stopped and their drafts are stored.
         await tools.activities.wait_until_ended(earlier)
-    draft = await latest_draft(tools.records, task)
+    draft = await _take_over(tools, task, await latest_draft(tools.records, task))
     if draft and tests and (draft.proposal.task_id != task.task_id or draft.proposal.round <= tests.round):
         return await _add_tests(tools, task, draft, tests.held)
     if draft is None or draft.proposal.workspace == task.workspace:
@@ -51,6 +51,24 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
     rebased = await tools.checkouts.rebase(draft, task.workspace, newest)
     news = rebased_message(rebased.conflicts, rebased.changed)
     return msgspec.structs.replace(rebased.draft, objection=f"{news}\n\n{draft.objection}".strip())
+
+
+async def _take_over(tools: Tools, task: Task, draft: StoredResult | None) -> StoredResult | None:
+    """Return the work of the role that had an escalated task, without a conversation of another program."""
+    if draft is None and task.former is not None and not task.former.has_landed:  # a model leaves no draft
+        record = await tools.records.proposal(task.workspace, task.former.proposal)
+        return (
+            StoredResult(proposal=record, is_draft=True)
+            if record and _is_of_other_role(record, task)
+            else None
+        )
+    if draft is not None and _is_of_other_role(draft.proposal, task):
+        return msgspec.structs.replace(draft, session=None)
+    return draft
+
+
+def _is_of_other_role(record: ProposalRecord, task: Task) -> bool:
+    return isinstance(record.payload, Proposed) and record.payload.role not in ("", task.role)
 
 
 async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: HeldProposal) -> StoredResult:

@@ -38,7 +38,7 @@ class Leftovers:
         if spec.until:  # its finder lists what is left
             pilot = 0 if job.campaign.pilot in (Pilot.WAITING, Pilot.APPROVED) else spec.pilot
             return with_free_choice(
-                job, replace(spec, pilot=pilot, retry=replace(spec.retry, job=job.job_id))
+                job, replace(spec, pilot=pilot, retry=replace(spec.retry, job=job.job_id, rules=job.rules))
             )
         units = sorted(job.units.values(), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task

@@ -6,8 +6,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from codeconvoy.schemas.answers import Refusal
-from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.globs import matches

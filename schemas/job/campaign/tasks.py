@@ -184,10 +184,12 @@ def _note_ended(step: Step) -> None:
         if step.units[state.unit].stage.ended:
             step.put_task(without_claims(state))
             has_failed = not state.changed and bool(share.attempt.keys)
+            # Another task with the same problems would undo a stop.
+            attempt = replace(share.attempt, number=MAX_ATTEMPTS) if state.is_stopped else share.attempt
             step.change(
                 campaign=campaign.updated(
                     open=tuple(other for other in campaign.open if other is not share),
-                    failed=campaign.failed + (share.attempt,) * has_failed,
+                    failed=campaign.failed + (attempt,) * has_failed,
                     ended=campaign.ended + 1,
                     task_ms=campaign.task_ms + max(0, _running_time(step) - share.since),
                 )

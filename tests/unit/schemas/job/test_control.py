@@ -22,6 +22,7 @@ from codeconvoy.schemas.job_spec import AcceptSpec, Budget, TaskSpec
 from codeconvoy.schemas.messages import MAX_RULES_BYTES
 from codeconvoy.schemas.results import Reviewed, Worked
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
+from tests.support.campaign_world import CampaignWorld, problems_in
 from tests.support.job_world import NO_TESTS, JobWorld, cast, spec
 
 REVIEWED = AcceptSpec(reviewers=("judge",))
@@ -99,6 +100,22 @@ def test_a_continued_task_takes_its_skipped_dependants_along(by_message):
     assert ("use httpx" in world.queue[-1].amended_goal) == by_message
     world.finish("abcd")
     world.ends(JobStatus.SUCCEEDED)
+
+
+@pytest.mark.parametrize("is_continued", [False, True])
+def test_a_campaign_gives_the_problems_of_a_stopped_task_to_no_other(is_continued):
+    world = CampaignWorld(problems_in(2, 20), parallel=2)
+    world.serve()
+    stopped, problems = world.agents[0], world.given(world.agents[0])
+    cast(world, StopRequested(task_id=stopped.task_id, by="ann"))
+    world.answer_voids()
+    world.serve()
+    if is_continued:
+        cast(world, ResumeRequested(task_id=stopped.task_id, by="ann"))
+        world.fixes(world.queue[-1], problems)
+    world.play(world.fixes)
+    assert world.state.campaign.started == 2
+    world.ended(*((JobStatus.SUCCEEDED,) if is_continued else (JobStatus.PARTIAL, "stopped by ann")))
 
 
 def test_a_landing_that_comes_first_counts():

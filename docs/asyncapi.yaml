@@ -28,6 +28,9 @@ channels:
           - $ref: '#/components/schemas/AnswerCommand'
           - $ref: '#/components/schemas/ApproveCommand'
           - $ref: '#/components/schemas/RejectCommand'
+          - $ref: '#/components/schemas/CancelCommand'
+          - $ref: '#/components/schemas/RetryCommand'
+          - $ref: '#/components/schemas/RuleCommand'
         bindings:
           kafka:
             key:
@@ -439,15 +442,15 @@ components:
           type: string
           maxLength: 100
           minLength: 1
-        task_id:
-          type: string
-          maxLength: 100
-          minLength: 1
         by:
           type: string
           maxLength: 200
           minLength: 1
           default: unknown
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
         question:
           description: The question's number, so that a late answer is not taken for the next question.
           type: integer
@@ -474,15 +477,15 @@ components:
           type: string
           maxLength: 100
           minLength: 1
-        task_id:
-          type: string
-          maxLength: 100
-          minLength: 1
         by:
           type: string
           maxLength: 200
           minLength: 1
           default: unknown
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
         text:
           type: string
           default: ''
@@ -505,7 +508,40 @@ components:
         seconds:
           type: integer
           default: 0
+        task_usd:
+          description: A task that has cost this much is stopped before its next model call, and the job goes on.
+          type: number
+          default: 0.0
       required: []
+      additionalProperties: false
+    CancelCommand:
+      title: CancelCommand
+      description: Stop one task, and keep its draft. The text is the reason.
+      type: object
+      properties:
+        command:
+          enum:
+          - cancel
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        text:
+          type: string
+          default: ''
+      required:
+      - command
+      - job_id
+      - task_id
       additionalProperties: false
     CarriedAnswer:
       title: CarriedAnswer
@@ -690,6 +726,7 @@ components:
             usd: 0.0
             tokens: 0
             seconds: 0
+            task_usd: 0.0
         priority:
           description: A worker's next free slot goes to the waiting task with the highest priority.
           type: integer
@@ -702,6 +739,7 @@ components:
             tasks: []
             follow_up: ''
             answers: []
+            rules: []
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -798,6 +836,10 @@ components:
             a file.
           type: boolean
           default: false
+        escalate:
+          description: The role that takes over an author's task if that fails, with its draft and the reason.
+          type: string
+          default: ''
       required:
       - repository
       additionalProperties: false
@@ -899,15 +941,15 @@ components:
           type: string
           maxLength: 100
           minLength: 1
-        task_id:
-          type: string
-          maxLength: 100
-          minLength: 1
         by:
           type: string
           maxLength: 200
           minLength: 1
           default: unknown
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
         text:
           type: string
           default: ''
@@ -987,7 +1029,63 @@ components:
           items:
             $ref: '#/components/schemas/CarriedAnswer'
           default: []
+        rules:
+          description: The rules that users have given to all agents of the earlier job.
+          type: array
+          items:
+            $ref: '#/components/schemas/UserMessage'
+          default: []
       required: []
+      additionalProperties: false
+    RetryCommand:
+      title: RetryCommand
+      description: Continue a stopped or failed task of a running job.
+      type: object
+      properties:
+        command:
+          enum:
+          - retry
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+      required:
+      - command
+      - job_id
+      - task_id
+      additionalProperties: false
+    RuleCommand:
+      title: RuleCommand
+      description: Give a rule to all agents of a running job.
+      type: object
+      properties:
+        command:
+          enum:
+          - rule
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+        text:
+          type: string
+      required:
+      - command
+      - job_id
+      - text
       additionalProperties: false
     SentFeedback:
       title: SentFeedback
@@ -1165,15 +1263,15 @@ components:
           type: string
           maxLength: 100
           minLength: 1
-        task_id:
-          type: string
-          maxLength: 100
-          minLength: 1
         by:
           type: string
           maxLength: 200
           minLength: 1
           default: unknown
+        task_id:
+          type: string
+          maxLength: 100
+          minLength: 1
         text:
           type: string
       required:
@@ -1201,6 +1299,10 @@ components:
           default: ''
         is_follow_up:
           description: The task was done when the message came, so the message asks for a change of its own.
+          type: boolean
+          default: false
+        is_rule:
+          description: The message went to all agents of the job.
           type: boolean
           default: false
       required:

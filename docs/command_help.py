@@ -9,7 +9,7 @@ from codeconvoy.orchestrator.ui.cli import make_app
 
 MARKER = "<!-- the help of each command -->"
 _SUBCOMMANDS = re.compile(r"^\*\*Commands\*\*:\n\n(?:\* .*\n)+", re.MULTILINE)
-_HELP_OPTION = re.compile(r"^\* `--help`.*\n", re.MULTILINE)
+_HELP_OPTION = re.compile(r"^\* `(-h, )?--help.*\n", re.MULTILINE)
 _ARGUMENT_TYPE = re.compile(r" <[a-z \[\]]+>(?=`)")
 _EMPTY_OPTIONS = re.compile(r"^\*\*Options\*\*:\n\n(?!\* )", re.MULTILINE)
 

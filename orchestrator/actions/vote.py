@@ -1,7 +1,7 @@
 """Decides a split vote in the name of a person."""
 
 from codeconvoy.orchestrator.actions.requests import send_command
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.client import git_identity
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
 from codeconvoy.schemas.commands import ApproveCommand, RejectCommand
@@ -18,8 +18,9 @@ async def cast_vote(
         Unavailable: no orchestrator answers.
     """
     decision = decision_of(job, state)
+    person = await git_identity(job.spec.repository if job.spec else "")
     command = ApproveCommand if approved else RejectCommand
     await send_command(
-        fleet, command(job_id=decision.job_id, task_id=decision.task_id, by=user_name(), text=comment)
+        fleet, command(job_id=decision.job_id, task_id=decision.task_id, by=person, text=comment)
     )
     return decision

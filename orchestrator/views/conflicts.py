@@ -90,12 +90,17 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
     )
 
 
-def find_conflict(found: Sequence[OpenConflict], wanted: str) -> OpenConflict:
-    """Return the conflict of a file, or of the task whose id begins with `wanted`.
+def find_conflict(found: Sequence[OpenConflict], wanted: str | None) -> OpenConflict:
+    """Return the conflict of a file, or of the task whose id begins with `wanted`; the only one for None.
 
     Raises:
         BadInput: there is none, or there are several.
     """
+    if wanted is None:
+        if len(found) != 1:
+            reason = f"{len(found)} conflicts are open" if found else "no conflict is open"
+            raise BadInput("CONFLICT", reason, "`convoy conflicts list` shows files and tasks")
+        return found[0]
     chosen = [one for one in found if wanted in (one.path, *one.files) or one.task_id.startswith(wanted)]
     if not chosen:
         raise BadInput(

@@ -1,10 +1,15 @@
 """Finds a job or a task by its id, and the later one that continues it."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
+from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.voting import awaits_vote
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_spec import Retry
 from codeconvoy.workers.runtime.projection.protocol import Jobs
 from codeconvoy.workers.runtime.projection.task_records import task_ids
@@ -20,13 +25,41 @@ JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
 _SEE_JOBS = "`convoy jobs` lists them, `convoy submit` makes one"
 
 
-async def find_task(projection: Jobs, prefix: str) -> tuple[JobState, TaskState]:
+class TaskDefault(NamedTuple):
+    """The tasks that a command may take if it is given no id."""
+
+    description: str
+    fits: Callable[[TaskState], bool]
+
+
+ANY_GOAL = TaskDefault("with a goal", lambda state: kind_of(state.task.work).takes_messages)
+UNFINISHED = TaskDefault(
+    "with unfinished edits",
+    lambda state: ANY_GOAL.fits(state) and state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED),
+)
+UNDECIDED = TaskDefault("with a split vote", awaits_vote)
+
+
+async def find_task(
+    projection: Jobs, prefix: str | None, default: TaskDefault = ANY_GOAL
+) -> tuple[JobState, TaskState]:
     """Return the task whose id begins with `prefix`, and its job.
+
+    Without a prefix, it is the only task of the latest job that fits `default`.
 
     Raises:
         BadInput: there is none, or there are several.
     """
-    return task_in(await projection.jobs(), prefix)
+    if prefix is not None:
+        return task_in(await projection.jobs(), prefix)
+    job = await find_job(projection, None)
+    found = [state for state in job.tasks.values() if default.fits(state)]
+    if len(found) == 1:
+        return job, found[0]
+    names = ", ".join(f"{one.task.task_id[:SHORT_ID]} ({subject_of(one.task)})" for one in found[:SHOWN])
+    reason = f"the latest job has {counted(len(found), 'task') if found else 'no task'} {default.description}"
+    remedy = f"Give one of: {names}" if 0 < len(found) <= SHOWN else "Give its id: `convoy tasks` lists them"
+    raise BadInput("TASK", reason, remedy)
 
 
 def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]:

@@ -35,6 +35,8 @@ _KEEP_MEMORY = {"MALLOC_TRIM_THRESHOLD_": str(1 << 28), "MALLOC_MMAP_THRESHOLD_"
 _MAX_SECONDS = (1 << 33) - 1
 _MAX_NAME = 100
 _NOT_A_NAME = re.compile(r"[^A-Za-z0-9._-]+")
+_IDENTITY = re.compile(r"[^<>\x00-\x1f\x7f-\x9f\u2028\u2029]+ <[^<>\s]+>")
+"""A person, as git names them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,7 +219,7 @@ def _message(workspace: str, change: Change) -> str:
             check="passed" if change.stamp is not None and change.stamp.is_green else "",
         ),
         body,
-        [_address_of(reviewer) for reviewer in change.reviewed_by],
+        [voter if _IDENTITY.fullmatch(voter) else _address_of(voter) for voter in change.reviewed_by],
         change.weakened,
     )
 

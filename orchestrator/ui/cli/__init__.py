@@ -14,7 +14,7 @@ import typer
 
 from codeconvoy.orchestrator.fleet.logs import kafka_client
 from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS
-from codeconvoy.orchestrator.ui.cli.help_values import NamedValues
+from codeconvoy.orchestrator.ui.cli.root_command import RootCommand
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
 EXIT_CODES: tuple[tuple[type[ConvoyError], int], ...] = ((BadInput, 2), (Unavailable, 3), (ConvoyError, 1))
@@ -49,8 +49,10 @@ def convoy(
 def commands_for(arguments: Sequence[str]) -> Sequence[str]:
     """Return the commands that a command line needs. Importing all would take longer than most commands."""
     first = arguments[0] if arguments else ""
-    if first == "--version":
+    if first in ("--version", "--help", "-h"):
         return ()
+    if first == "help":
+        return (first, *commands_for(arguments[1:] or ["--help"]))
     return (first,) if first in COMMANDS else tuple(COMMANDS)
 
 
@@ -58,8 +60,9 @@ def make_app(names: Iterable[str] = tuple(COMMANDS)) -> typer.Typer:
     """Return the command line with these commands."""
     app = typer.Typer(
         name="convoy",
-        cls=NamedValues,
+        cls=RootCommand,
         no_args_is_help=True,
+        context_settings={"help_option_names": ["--help", "-h"]},
         pretty_exceptions_enable=False,
         rich_markup_mode="markdown",
     )

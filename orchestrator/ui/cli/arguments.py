@@ -39,6 +39,14 @@ TaskArgument = Annotated[
         callback=not_empty("TASK", "`convoy tasks` lists the ids"),
     ),
 ]
+TaskId = Annotated[
+    str | None,
+    typer.Argument(
+        metavar="TASK",
+        help="The task's id, or its first characters. Default: the only one that fits in the latest job.",
+        callback=not_empty("TASK", "`convoy tasks` lists the ids"),
+    ),
+]
 
 
 WorkspaceOption = Annotated[
@@ -46,7 +54,7 @@ WorkspaceOption = Annotated[
     typer.Option(
         "--workspace",
         "-w",
-        help="The file's workspace. Default: the last that changed it, unless jobs named theirs.",
+        help="The file's workspace. Default: the only one, or the last one, that changed it.",
         callback=not_empty("--workspace", "Name one, as `convoy jobs -o json` does, or leave it out"),
     ),
 ]

@@ -11,7 +11,7 @@ import typer
 
 
 class HelpSection(StrEnum):
-    """The sections of `convoy --help`."""
+    """The sections of `convoy help all`."""
 
     START = "Start here"
     JOBS = "Jobs and conflicts"
@@ -111,6 +111,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "worker": Command("processes", "worker", HelpSection.PROCESSES),
     "host": Command("processes", "host", HelpSection.PROCESSES),
     "doctor": Command("doctor", "doctor", HelpSection.START),
+    "help": Command("help", "show_help", HelpSection.START),
     "roles": Command("doctor", "roles", HelpSection.OPERATIONS),
     "acl": Command("acl", "acl", HelpSection.OPERATIONS),
     "dlq": Group(
@@ -127,4 +128,23 @@ COMMANDS: Mapping[str, Command | Group] = {
     "container": Command("container", "container", HelpSection.ALONE, _OPTIONS_FIRST),
     "merge": Command("merge", "merge", HelpSection.ALONE, _UNPARSED),
 }
-"""The commands by name, in the order in which each section of `convoy --help` lists them."""
+"""The commands by name, in the order in which each section of `convoy help all` lists them."""
+
+EVERYDAY: Mapping[str, str] = {
+    "init": "Detect how to install and test this project",
+    "run": 'Give each goal an agent: convoy run "Add paging" "Fix test_retry"',
+    "status": "Show the latest jobs, and what they need of you",
+    "watch": "Follow a job to its end",
+    "board": "Watch, answer and decide in the browser",
+    "tell": "Send a message to an agent, also after its job has ended",
+    "answer": "Answer the question of an agent",
+    "approve": "Accept a change on which the reviewers disagree, or: reject",
+    "cancel": "Stop a job, or one of its agents",
+    "retry": "Continue what has failed or was stopped",
+    "diff": "Show the result of a job",
+    "apply": "Bring the result into your branch",
+    "undo": "Take back the changes of a job",
+    "why": "Show who wrote a line, and why",
+    "doctor": "Check this machine and the fleet",
+}
+"""The commands that `convoy --help` lists. It has to fit 24 lines, and loads none of them."""

@@ -31,6 +31,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_note
+from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
 from codeconvoy.orchestrator.ui.cli.pr_options import IssueOption, PullRequestOptions, TrustOption, for_ref
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults, starting_point
 from codeconvoy.schemas.errors import BadInput
@@ -68,7 +69,7 @@ class RunOptions:
     workspace: Annotated[
         str,
         typer.Option(
-            help="With goals: open or continue this workspace, with its own branch.",
+            help="Open or continue this workspace, with its own branch.",
             rich_help_panel=Panel.START,
         ),
     ] = ""
@@ -112,7 +113,8 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     """
     if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
-    if options.agent or not any(map(_is_meant_as_file, arguments)):
+    check_quotes(arguments)
+    if are_goals(arguments, options):
         spec = _spec_of_goals(arguments, options, cache)
     elif len(arguments) == 1 and os.path.exists(arguments[0]):
         spec = spec_of_file(Path(arguments[0]), options, cache)
@@ -125,6 +127,11 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     return msgspec.structs.replace(
         spec, preflight=spec.preflight and not options.no_preflight, gate=spec.gate and not options.no_gate
     )
+
+
+def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
+    """Return whether the arguments of `convoy run` are meant as goals, and not as a job file."""
+    return bool(options.agent) or not any(map(_is_meant_as_file, arguments))
 
 
 def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
@@ -141,18 +148,12 @@ def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
 
 
 def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
-    """Return the job of a job file. It is complete, so convoy.toml does not apply."""
-    if options.check or options.prepare or options.budget or options.workspace:
-        remedy = "Set check, prepare, budget and workspace in the job file"
-        raise BadInput("JOB.yaml", "--check, --prepare, --budget and --workspace need --agent", remedy)
+    """Return the job of a job file, overridden by the options. convoy.toml does not apply."""
     if options.plan:
         raise BadInput("GOAL", f"{str(path)!r} is a file, not a goal to plan", "Set planner in the job file")
-    if options.check_report or options.recheck:
-        remedy = "Set check_report and recheck in the job file"
-        raise BadInput("JOB.yaml", "--check-report and --recheck need --agent", remedy)
     if options.issue:
         raise BadInput("--issue", f"{str(path)!r} has its own tasks", "Leave out the job file")
-    spec = load(path)
+    spec = _overridden(load(path), options)
     include = options.include_uncommitted
     ref = choose_ref(
         spec.repository, spec.ref, cache, print_note, include_uncommitted=include, job_file=path.resolve()
@@ -160,23 +161,20 @@ def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
     pull_request = for_ref(
         options.pull_request.over(spec.pull_request), spec.repository, spec.ref, ref, cache
     )
-    return msgspec.structs.replace(
-        spec, ref=ref, parallel=options.parallel or spec.parallel, pull_request=pull_request
+    return msgspec.structs.replace(spec, ref=ref, pull_request=pull_request)
+
+
+def _overridden(spec: JobSpec, options: RunOptions) -> JobSpec:
+    names = ("prepare", "check", "check_report", "recheck", "parallel")
+    chosen = options.over(
+        JobDefaults(budget=spec.budget.usd, **{name: getattr(spec, name) for name in names})
     )
-
-
-def check_goals(goals: Sequence[str]) -> None:
-    """Refuse goals that no agent could understand.
-
-    Raises:
-        BadInput: one is empty, or is a job file.
-    """
-    for goal in goals:
-        if not goal.strip():
-            raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")
-        if goal.endswith((".yaml", ".yml")) and os.path.exists(goal):
-            remedy = "Leave out --agent: the job file names the roles"
-            raise BadInput("GOAL", f"{goal!r} is a file, not a goal", remedy)
+    return msgspec.structs.replace(
+        spec,
+        budget=msgspec.structs.replace(spec.budget, usd=chosen.budget),
+        workspace=options.workspace or spec.workspace,
+        **{name: getattr(chosen, name) for name in names},
+    )
 
 
 def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:

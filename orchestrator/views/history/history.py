@@ -58,17 +58,20 @@ async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tu
 
 
 async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str) -> str:
-    """Return the workspace that changed a file last, or else any file; empty if the user has to choose."""
+    """Return the workspace that changed a file last, or else any file; empty if the user has to choose.
+
+    If jobs have named their workspaces, none is the latest, so only one of them may have changed the file.
+    """
     views = [view for name in names if (view := await workspaces.view(name)) is not None]
-    ranked = []
+    ranked, has_named = [], False
     for view in views:
         stems = tuple(workspace_for(views[0].base.repository, ref) for ref in ("HEAD", view.base.ref))
-        if not view.name.startswith(stems):
-            return ""
+        has_named |= not view.name.startswith(stems)
         own = (change for change in await workspaces.changes(view.name) if not change.commit)
         ranks = ((any(file.path == path for file in change.files), change.timestamp) for change in own)
         ranked.append((max(ranks, default=(False, 0)), view.name))
-    return max(ranked)[1] if ranked else ""
+    changers = sum(has_changed for (has_changed, _), _ in ranked)
+    return max(ranked)[1] if ranked and (changers == 1 or not has_named) else ""
 
 
 # Versions -------------------------------------------------------------------------------------------

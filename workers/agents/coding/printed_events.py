@@ -18,6 +18,7 @@ from codeconvoy.workers.llm.prompt_store import EntryKind
 
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
+PREAMBLE_LINES = 5
 MAX_DOLLARS = 1e6
 """No session costs so much: then it is no cost."""
 _ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
@@ -74,6 +75,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     printed: tuple[tuple[EntryKind, str], ...] = ()
     """The texts that the last event adds to the transcript."""
     limit_ends: int = 0
+    last_lines: tuple[str, ...] = ()
+    """The last lines of plain text, up to a question."""
 
     @property
     def question(self) -> str:
@@ -85,8 +88,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def preamble(self) -> str:
-        """The text of the last message that leads up to its question."""
-        return _QUESTION_MARK.split(self.summary, maxsplit=1)[0].strip() if self.question else ""
+        """The text that leads up to the question."""
+        return _QUESTION_MARK.split(self.summary, maxsplit=1)[0].strip() or "\n".join(self.last_lines)
 
 
 def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> Progress:
@@ -108,11 +111,13 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
         elif _QUESTION_MARK.match(text) and not answer:
             summary = _limited(text)
         step = text[:MAX_STEP_CHARS]
+        lines = before.last_lines if _QUESTION_MARK.match(summary) else (*before.last_lines, _limited(text))
         return msgspec.structs.replace(
             before,
             step=step,
             summary=summary,
             answer=answer,
+            last_lines=lines[-PREAMBLE_LINES:],
             events=before.events + 1,
             printed=((EntryKind.OUTPUT, text),),
         )

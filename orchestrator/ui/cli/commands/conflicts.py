@@ -41,10 +41,10 @@ from codeconvoy.workers.merge.standalone import merge_files
 from codeconvoy.workers.merge.three_way import Clash
 
 ConflictArgument = Annotated[
-    str,
+    str | None,
     typer.Argument(
         metavar="CONFLICT",
-        help="A file, or the first characters of a task's id.",
+        help="A file, or the first characters of a task's id. Default: the only open one.",
         callback=not_empty("CONFLICT", "`convoy conflicts list` shows files and tasks"),
     ),
 ]
@@ -95,7 +95,9 @@ def conflict_json(conflict: OpenConflict) -> dict[str, Any]:
     return {name: getattr(conflict, name) for name in names}
 
 
-def show(conflict: ConflictArgument, output: OutputOption = Output.TEXT, workspace: OnlyIn = None) -> None:
+def show(
+    conflict: ConflictArgument = None, output: OutputOption = Output.TEXT, workspace: OnlyIn = None
+) -> None:
     """Show a conflict: what both sides have changed.
 
     ```sh
@@ -135,7 +137,7 @@ _STYLES = {"+": "green", "-": "red", "@": "cyan"}
 
 
 def resolve_conflict(
-    conflict: ConflictArgument,
+    conflict: ConflictArgument = None,
     side: Annotated[
         Side | None,
         typer.Option(
@@ -185,7 +187,7 @@ def resolve_conflict(
 
 
 def _with_conflict(
-    wanted: str, workspace: str | None, work: Callable[[Fleet, LoadedConflict], Awaitable[T]]
+    wanted: str | None, workspace: str | None, work: Callable[[Fleet, LoadedConflict], Awaitable[T]]
 ) -> T:
     """Find a conflict, read it, and do something with it."""
 

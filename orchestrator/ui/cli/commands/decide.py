@@ -7,10 +7,10 @@ import typer
 from codeconvoy.orchestrator.actions.vote import cast_vote
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.arguments import TaskArgument
+from codeconvoy.orchestrator.ui.cli.arguments import TaskId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.views.decisions import OpenDecision
-from codeconvoy.orchestrator.views.lookup import find_task
+from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_task
 from codeconvoy.orchestrator.views.titles import short_goal
 
 Comment = Annotated[
@@ -18,19 +18,20 @@ Comment = Annotated[
 ]
 
 
-def approve(task: TaskArgument, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
+def approve(task: TaskId = None, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
     """Accept a change after a split vote, or a new version of one that you have rejected.
 
     `convoy task show TASK` shows the votes, and with `--diff` the change.
 
     ```sh
+    convoy approve
     convoy approve 5f0c81
     ```
     """
     _decide(task, True, comment, output)
 
 
-def reject(task: TaskArgument, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
+def reject(task: TaskId = None, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
     """Send a change back after a split vote.
 
     Its author gets your comment and the reviewers' objections. No later version lands without your approval.
@@ -42,9 +43,12 @@ def reject(task: TaskArgument, comment: Comment = "", output: OutputOption = Out
     _decide(task, False, comment, output)
 
 
-def _decide(task: str, approved: bool, comment: str, output: Output) -> None:
+def _decide(task: str | None, approved: bool, comment: str, output: Output) -> None:
+    if task is not None and not comment and len(task.split()) > 1:  # no id has a space
+        comment, task = task, None
+
     async def work(fleet: Fleet) -> OpenDecision:
-        job, state = await find_task(fleet.jobs(), task)
+        job, state = await find_task(fleet.jobs(), task, UNDECIDED)
         return await cast_vote(fleet, job, state, approved=approved, comment=comment)
 
     decided = with_fleet(work, writes=True)

@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments
 from codeconvoy.orchestrator.ui.cli.running import run_spec
 from codeconvoy.orchestrator.views.lookup import find_job
@@ -69,8 +70,9 @@ def plan(
             no_preflight=no_preflight,
             plan=True,
         )
-        spec = spec_of_arguments([goal], options, load_settings().cache)
-        planned = run_spec(replace(spec, plan_only=True), output, is_verbose=is_verbose)
+        with naming_options(options, has_job_file=False):
+            spec = spec_of_arguments([goal], options, load_settings().cache)
+            planned = run_spec(replace(spec, plan_only=True), output, is_verbose=is_verbose)
     _write(planned, file or _new_file(None), output)
 
 

@@ -7,7 +7,7 @@ import typer
 
 from codeconvoy.orchestrator.actions.retry import Retried, retry
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.ui.cli.arguments import JobArgument, VerboseOption
+from codeconvoy.orchestrator.ui.cli.arguments import JobId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, stderr, stored_fleet, with_fleet
 from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
 from codeconvoy.orchestrator.ui.cli.watching import follow, watch_job
@@ -16,7 +16,7 @@ from codeconvoy.schemas.errors import BadInput
 
 
 def retry_job(
-    job: JobArgument,
+    job: JobId = None,
     budget: Annotated[
         float | None,
         typer.Option(
@@ -34,7 +34,7 @@ def retry_job(
     The exit code is 0 if all work is done, else 1.
 
     ```sh
-    convoy retry 5f0c
+    convoy retry
     convoy retry 5f0c --budget 10
     ```
     """
@@ -42,7 +42,7 @@ def retry_job(
         _retry(job, budget, output, is_verbose)
 
 
-def _retry(job: str, budget: float | None, output: Output, is_verbose: bool) -> None:
+def _retry(job: str | None, budget: float | None, output: Output, is_verbose: bool) -> None:
     retried = with_fleet(partial(_plan, wanted=job, budget=budget))
     found, spec = retried.job, retried.successor
     if spec is not None:
@@ -56,7 +56,7 @@ def _retry(job: str, budget: float | None, output: Output, is_verbose: bool) -> 
         resume(found.job_id, found.spec, output, is_verbose=is_verbose)
 
 
-async def _plan(fleet: Fleet, wanted: str, budget: float | None) -> Retried:
+async def _plan(fleet: Fleet, wanted: str | None, budget: float | None) -> Retried:
     """Call `retry`, after the job's end if it is ending.
 
     Raises:

@@ -15,8 +15,9 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     UncommittedOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout
+from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
-from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, spec_of_arguments, spec_of_file
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, spec_of_arguments, spec_of_file
 from codeconvoy.orchestrator.ui.cli.running import checked_preview, run_spec, submit_detached
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 
@@ -39,26 +40,27 @@ def run(
 
     Without `convoy up`, a fleet is started, and stops when it is idle. Ctrl-C then publishes what has
     landed, and `convoy retry` continues.
-    `convoy init` saves the options for goals in convoy.toml.
+    `convoy init` saves the options for goals in convoy.toml. Options override that file, and a job file.
 
     The exit code is 0 if the job succeeded, else 1.
 
     ```sh
-    convoy run job.yaml
+    convoy run job.yaml --budget 5
     convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
     convoy run --agent claude-code --issue 12 --issue 15 --pr
     ```
     """
-    spec = spec_of_arguments(what or (), options, load_settings().cache)
-    if options.is_detached:
-        submit_detached(spec, options.output)
-        return
-    asks = options.output is Output.TEXT and is_interactive() and not spec.retry.job
-    run_spec(
-        replace(spec, human=replace(spec.human, confirms_unchecked=asks)),
-        options.output,
-        is_verbose=options.is_verbose,
-    )
+    with naming_options(options, has_job_file=not are_goals(what or (), options)):
+        spec = spec_of_arguments(what or (), options, load_settings().cache)
+        if options.is_detached:
+            submit_detached(spec, options.output)
+            return
+        asks = options.output is Output.TEXT and is_interactive() and not spec.retry.job
+        run_spec(
+            replace(spec, human=replace(spec.human, confirms_unchecked=asks)),
+            options.output,
+            is_verbose=options.is_verbose,
+        )
 
 
 def submit_job(

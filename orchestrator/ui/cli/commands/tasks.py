@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
-from codeconvoy.orchestrator.ui.cli.arguments import JobId, TaskArgument
+from codeconvoy.orchestrator.ui.cli.arguments import JobId, TaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -33,7 +33,7 @@ from codeconvoy.orchestrator.views.as_json import task_json
 from codeconvoy.orchestrator.views.drafts import Patch, patch_of
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
-from codeconvoy.orchestrator.views.lookup import find_job, find_task
+from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.answers import AnswerKind
@@ -104,7 +104,7 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
 
 
 def show(
-    task: TaskArgument,
+    task: TaskId = None,
     prompts: Annotated[
         bool, typer.Option("--prompts", help="Show prompts and replies, while they are kept.")
     ] = False,
@@ -150,7 +150,7 @@ def show(
         stdout().print(plain(line), soft_wrap=True)
 
 
-def _follow(task: str, output: Output) -> None:
+def _follow(task: str | None, output: Output) -> None:
     was_down = not has_working_fleet(load_settings(), print_note)
 
     async def work(fleet: Fleet) -> None:
@@ -185,7 +185,7 @@ def _print_entry(entry: dict[str, Any], output: Output) -> None:
     stdout().print(head + plain(entry["text"]).replace("\n", "\n" + " " * len(head)), soft_wrap=True)
 
 
-def _show_diff(task: str, output: Output) -> None:
+def _show_diff(task: str | None, output: Output) -> None:
     async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
         _, state = await find_task(fleet.jobs(), task)
         return state, await patch_of(fleet, state)
@@ -200,7 +200,7 @@ def _show_diff(task: str, output: Output) -> None:
             stderr().print(plain(f"Note: the patch lacks {path!r}: {reason}"))
 
 
-def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None:
+def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> None:
     """Propose the edits of a failed or cancelled task.
 
     The exit code is 0 if it lands, else 1.
@@ -211,7 +211,7 @@ def rescue_draft(task: TaskArgument, output: OutputOption = Output.TEXT) -> None
     """
 
     async def work(fleet: Fleet) -> Rescued:
-        _, state = await find_task(fleet.jobs(), task)
+        _, state = await find_task(fleet.jobs(), task, UNFINISHED)
         return await rescue(fleet, state)
 
     done = with_fleet(work, writes=True)

@@ -7,13 +7,13 @@ import typer
 from codeconvoy.orchestrator.actions.undo import Undone, undo
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.ui.cli.arguments import JobArgument
+from codeconvoy.orchestrator.ui.cli.arguments import JobId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.views.lookup import find_job
 
 
 def undo_job(
-    job: JobArgument,
+    job: JobId = None,
     files: Annotated[
         list[str] | None, typer.Option("--file", help="Only this file; can be repeated.")
     ] = None,
@@ -24,7 +24,7 @@ def undo_job(
     Changes of others stay. The result is published to the branch.
 
     ```sh
-    convoy undo 5f0c
+    convoy undo
     convoy undo 5f0c --file src/app.py
     ```
     """

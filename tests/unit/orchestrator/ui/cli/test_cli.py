@@ -111,7 +111,8 @@ def test_a_command_line_loads_only_its_command() -> None:
     for name in COMMANDS:
         command = typer.main.get_command(make_app(commands_for([name, "--help"])))
         assert isinstance(command, TyperGroup) and tuple(command.commands) == (name,)
-    assert commands_for([]) == commands_for(["--help"]) == commands_for(["unknown"]) == tuple(COMMANDS)
+    assert commands_for(["-h"]) == () and commands_for(["help", "run"]) == ("help", "run")
+    assert commands_for([]) == commands_for(["unknown"]) == tuple(COMMANDS)
 
 
 def test_version(tmp_path: Path) -> None:
@@ -191,17 +192,22 @@ def test_a_bad_job_is_refused_before_the_broker_is_asked(job: Path) -> None:
     [
         (["Add type hints"], {}, "there is no file 'Add type hints'.*--agent NAME to give goals"),
         (["job.yaml", "other.yaml"], {}, "one job file is expected"),
-        (["job.yaml"], {"budget": 5}, "need --agent.*in the job file"),
-        (["job.yaml"], {"workspace": "other"}, "need --agent.*in the job file"),
         (["Add type hints"], {"agent": ["codex"], "workspace": "a b"}, "workspace: 'a b'"),
         (["job.yaml"], {"agent": ["codex"]}, "'job.yaml' is a file, not a goal.*Leave out --agent"),
         (["Add type hints", " "], {"agent": ["codex"]}, "one of the goals is empty"),
+        (["help"], {"agent": ["codex"]}, "convoy help run"),
+        (["Add hints"], {"agent": ["codx"]}, "^--agent: unknown role 'codx'. Did you mean codex"),
+        (["Add hints"], {"agent": ["codx"], "plan": True}, "^--agent: unknown role 'codx'"),
+        (["Add hints"], {"agent": ["codex"], "review": ["ann"]}, "^--review: unknown role 'ann'"),
+        (["Add hints"], {"agent": ["codex"], "recheck": "x"}, "^--recheck: .* Set --check-report, too"),
+        (["job.yaml"], {"review": ["ann"]}, "^--review: unknown role 'ann'"),
     ],
 )
 def test_a_goal_and_a_job_file_are_not_mixed_up(
     job: Path, monkeypatch: pytest.MonkeyPatch, what: list[str], options: dict[str, Any], message: str
 ) -> None:
-    monkeypatch.chdir(job.parent)
+    monkeypatch.chdir(job.parent / "repo")
+    Path("job.yaml").write_text(JOB.replace("repository: repo", "repository: ."))
     with pytest.raises(BadInput, match=message):
         run(what, **options)
 

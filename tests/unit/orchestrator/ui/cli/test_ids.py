@@ -7,10 +7,19 @@ import pytest
 import typer.main
 
 from codeconvoy.orchestrator.ui.cli import make_app
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.lookup import (
+    ANY_GOAL,
+    UNDECIDED,
+    UNFINISHED,
+    TaskDefault,
+    find_job,
+    find_task,
+)
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.workers.runtime.projection import protocol
+from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 
 
 class Jobs:
@@ -70,7 +79,25 @@ def test_an_empty_id_is_refused_and_never_taken_for_the_default(
     assert caught.value.remedy
 
 
-@pytest.mark.parametrize("command", ["watch", "audit", "state a.py", "log a.py", "why a.py:1"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "watch",
+        "audit",
+        "state a.py",
+        "log a.py",
+        "why a.py:1",
+        "retry",
+        "undo",
+        "diff",
+        "apply",
+        "approve",
+        "reject",
+        "task show",
+        "task rescue",
+        "conflicts show",
+    ],
+)
 def test_what_is_left_out_has_its_default(command: str) -> None:
     with pytest.raises(Unavailable, match="no broker is set"):
         run(*command.split())
@@ -85,3 +112,22 @@ def test_no_id_is_the_latest_job_and_an_empty_one_is_none() -> None:
         find(None)
     with pytest.raises(BadInput, match="2 ids begin with"):
         find("a", "a1", "a2")
+
+
+def test_no_id_is_the_only_task_of_the_latest_job_that_fits() -> None:
+    goals = tuple(TaskSpec(role="codex", goal=goal) for goal in ("Add paging", "Rename TAX"))
+    world = JobWorld(spec(files=(), tasks=goals, pipeline=EDITS_ONLY))
+    world.imports()
+    _, rename = world.waiting()
+    world.void(rename)
+    jobs = Jobs("older")
+    jobs._jobs.insert(0, world.state)
+
+    def found(default: TaskDefault) -> str:
+        return asyncio.run(find_task(cast(protocol.Jobs, jobs), None, default))[1].task.task_id
+
+    assert found(UNFINISHED) == rename.task_id
+    with pytest.raises(BadInput, match=rf"2 tasks with a goal.*{rename.task_id[:8]} \(Rename TAX\)"):
+        found(ANY_GOAL)
+    with pytest.raises(BadInput, match="no task with a split vote"):
+        found(UNDECIDED)

@@ -1,5 +1,7 @@
 """The job that `convoy run` makes of its arguments, the current folder and convoy.toml."""
 
+import shlex
+
 import pytest
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, read_defaults, render_defaults
@@ -100,3 +102,47 @@ def test_protect_counts_from_the_folder_of_its_file(repo, monkeypatch):
         (repo / "web/convoy.toml").write_text(f"protect = {value}")
         with pytest.raises(BadInput, match=r"convoy\.toml.*protect"):
             job(repo, "Fix it")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Add paging to the API",
+        "Fix test_retry",
+        "Explain convoy.toml",
+        "Rename 'TAX' to 'VAT'",
+        "Fix 'the login page'",
+        "fix bug 'in the cart'",
+        "Добавь тесты",
+    ],
+)
+def test_a_goal_without_quotes_is_refused_and_shown_with_them(repo, line):
+    with pytest.raises(BadInput) as caught:
+        job(repo, *shlex.split(line))
+    assert f'"{" ".join(shlex.split(line))}"' in caught.value.remedy
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "'Add paging' 'Fix test_retry'",
+        "'Add paging' Refactor",
+        "Refactor 'Add paging'",
+        "lint. format.",
+        "PROJ-12 PROJ-13",
+        "/review https://example.org/issues/1",
+        "注文を直す テストを書く",
+    ],
+)
+def test_several_goals_stay_several(repo, line):
+    goals = shlex.split(line)
+    assert [task.goal for task in job(repo, *goals, agent=["codex"]).tasks] == goals
+
+
+def test_options_override_a_job_file(repo):
+    fields = "check: make\ncheck_report: a.xml\nprepare: pip\nbudget: {usd: 1, tokens: 9}"
+    (repo / "job.yaml").write_text(f"repository: .\ngoal: g\nfiles: ['*']\n{fields}")
+    spec = job(repo, "job.yaml", budget=5, check="tox", workspace="w")
+    assert (spec.budget.usd, spec.budget.tokens, spec.workspace) == (5, 9, "w")
+    assert (spec.prepare, spec.check, spec.check_report) == ("pip", "tox", "")
+    assert job(repo, "job.yaml").budget.usd == 1

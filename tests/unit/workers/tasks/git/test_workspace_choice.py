@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.views.history.history import locate
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import CancelRequested, JobStatus
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.submissions import SubmissionAnswer
@@ -171,6 +172,14 @@ def test_the_history_of_a_file_is_found_in_the_workspace_that_changed_it_last(re
             branch.removeprefix("convoy/"),
             path,
         )
+
+
+def test_of_named_workspaces_only_one_may_have_changed_a_file(jobs):
+    for workspace in ("left", "right"):
+        jobs.run(workspace, workspace=workspace)
+    assert jobs.wait(locate(jobs.fleet.workspaces(), None, "left")) == ("left", "left")
+    with pytest.raises(BadInput, match="there are several"):
+        jobs.wait(locate(jobs.fleet.workspaces(), None, "a"))
 
 
 def test_agents_go_on_and_publishing_waits_while_the_result_branch_is_checked_out(repo, jobs):

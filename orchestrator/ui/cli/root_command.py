@@ -1,13 +1,31 @@
-"""Shows values in `--help` by their names (`--check COMMAND`) instead of their Python types."""
+"""The help of `convoy`: a short list of commands, and values by their names (`--check COMMAND`)."""
 
 from typing import Any
 
+import typer
 from typer.core import TyperArgument, TyperGroup, TyperOption
 from typing_extensions import override
 
+from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
 
-class NamedValues(TyperGroup):
+_SHORT_HELP = """\
+Usage: convoy COMMAND [OPTIONS]
+
+Run many coding agents on one git repository, and get one branch.
+
+{commands}
+
+Without an id, a command takes the latest job.
+`convoy help COMMAND` explains a command, and `convoy help all` lists them all."""
+
+
+class RootCommand(TyperGroup):
     """The root command. It names the values of all commands below it."""
+
+    @override
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        commands = "\n".join(f"  {name:<9}{summary}" for name, summary in EVERYDAY.items())
+        typer.echo(_SHORT_HELP.format(commands=commands))
 
     @override
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -19,8 +37,11 @@ def _name_values(command: Any, context: Any) -> None:
     for parameter in command.get_params(context):
         if isinstance(parameter, TyperArgument):
             _name_argument(parameter)
-        elif parameter.metavar is None:
+            continue
+        if parameter.metavar is None:
             parameter.metavar = _value_name(parameter, context)
+        # Typer (0.29) can't hide a range such as [1<=x<=2147483647]. An error still names it.
+        parameter._get_number_range_help_str = lambda: None
     for below in getattr(command, "commands", {}).values():
         _name_values(below, context)
 

@@ -1,0 +1,56 @@
+"""Makes errors about the fields of a job name the options that the user has typed."""
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
+from codeconvoy.schemas.errors import BadInput
+
+_OPTIONS = {
+    "tasks.role": "agent",
+    "planner": "agent",
+    "pipeline.generate": "agent",
+    "accept.reviewers": "review",
+    "accept.tester": "tester",
+    "accept.quorum": "quorum",
+    "accept.arbiter": "arbiter",
+    "budget.usd": "budget",
+}
+"""The options whose names are not those of their fields."""
+_PULL_REQUEST = re.compile(r"pull_request\.(base|remote|fork)")
+_INDEX = re.compile(r"\[\d+\]")
+_FIELD_IN_REMEDY = re.compile(r"\baccept\.\w+|(?<=^Set )\w+(?=, too$)")
+
+
+@contextmanager
+def naming_options(options: object, *, has_job_file: bool) -> Iterator[None]:
+    """Reword a `BadInput` about a field that has come from one of these options, or from convoy.toml."""
+    try:
+        yield
+    except BadInput as bad:
+        if (typed := _as_typed(bad.field, options, has_job_file)) == bad.field:
+            raise
+        remedy = _FIELD_IN_REMEDY.sub(lambda found: _flag(_OPTIONS.get(found[0], found[0])), bad.remedy)
+        raise BadInput(typed, bad.reason, remedy) from bad
+
+
+def _as_typed(field: str, options: object, has_job_file: bool) -> str:
+    path = _INDEX.sub("", field)
+    name = _OPTIONS.get(path, path)
+    if (found := _PULL_REQUEST.fullmatch(path)) is not None:
+        is_given = getattr(getattr(options, "pull_request", None), found[1], "")
+        return f"--pr-{found[1]}" if is_given or not has_job_file else field
+    if getattr(options, name, None) not in (None, ""):
+        return "--pr" if name == "pull_request" else _flag(name)
+    if has_job_file:
+        return field
+    if name.partition(".")[0] in JobDefaults.__struct_fields__:
+        return f"{FILE_NAME}: {name}"
+    if name in ("goal", "tasks", "tasks.goal"):
+        return "GOAL"
+    return _flag(name) if hasattr(options, name) else field
+
+
+def _flag(name: str) -> str:
+    return f"--{name.replace('_', '-')}"

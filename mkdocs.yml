@@ -45,6 +45,7 @@ nav:
           - guides/conflicts.md
           - guides/branches.md
           - guides/pull-requests.md
+          - guides/terminal.md
           - guides/board.md
           - guides/history.md
           - guides/bulk-edits.md

@@ -38,4 +38,4 @@ def describe_run(job: JobState, run: RunningCheck) -> str:
     if not run.tasks:
         return f"checking change {run.head}"
     names = [plain(label_of(job.tasks[task])) if task in job.tasks else "another job's" for task in run.tasks]
-    return f"checking {counted(len(names), 'proposal')} ({first_names(names, NAMES_SHOWN)})"
+    return f"checking {counted(len(names), 'change')} ({first_names(names, NAMES_SHOWN)})"

@@ -66,9 +66,9 @@ def task(**scripts: str) -> dict[str, Any]:
 
 def reviewed_by(place: Place) -> list[list[str]]:
     """Return the names in the Reviewed-by trailers of each published commit."""
-    shape = "--format=%(trailers:key=Reviewed-by,valueonly,separator=%x20)"
+    shape = "--format=%(trailers:key=Reviewed-by,valueonly,separator=%x09)"
     log = git(place.directory / "repo", "log", shape, f"HEAD..convoy/{place.directory.name}")
-    return [line.split()[::2] for line in log.splitlines()]
+    return [[one.partition(" <")[0] for one in line.split("\t") if one] for line in log.splitlines()]
 
 
 @pytest.mark.parametrize("gate", [True, False])
@@ -216,9 +216,13 @@ def test_a_change_that_a_person_has_rejected_goes_back_to_that_person(place: Pla
     fleet.convoy("reject", decision(job_id, 1).task_id, "keep the port").good()
     again = decision(job_id, 3)
     assert "keep the port" in fleet.convoy("task", "show", again.task_id).good().out
-    fleet.convoy("approve", again.task_id).good()
+    for key, value in (("name", "Ann Lee"), ("email", "ann@example.org")):
+        git(place.directory / "repo", "config", f"user.{key}", value)
+    fleet.convoy("approve").good()
     assert fleet.ended(job_id).status == "succeeded"
-    assert [len(names) for names in reviewed_by(place)] == [3]
+    assert reviewed_by(place) == [["first", "second", "Ann Lee"]]
+    message = git(place.directory / "repo", "log", "-1", "--format=%B", f"convoy/{place.directory.name}")
+    assert "Reviewed-by: Ann Lee <ann@example.org>" in message
     assert fleet.audit().kept == []
 
 

@@ -34,6 +34,8 @@ PROJECTION_SECONDS = 30.0
 """How long a job that was just submitted may take to reach the projection."""
 QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
+_KEPT = ("Warning: ", "assumed: ")
+"""The notices that are printed above the screen. It shows the others itself, while they apply."""
 
 Show = Callable[[JobView | None, JobView], None]
 
@@ -85,7 +87,7 @@ def _event_lines(
 ) -> Iterable[str]:
     if has_screen and not is_verbose:
         start = plain(view.job.imported.start) if view.job.imported else ""
-        return (line for line in notices(before, view) if line == start or line.startswith("Warning: "))
+        return (line for line in notices(before, view) if line == start or line.startswith(_KEPT))
     events = verbose_events if is_verbose else everyday_events
     return (f"{time.strftime('%H:%M:%S')} {line}" for line in events(before, view))
 

@@ -16,7 +16,7 @@ def gate_changes(job: JobState, before: GateState | None, after: GateState | Non
     if after is None:
         return
     if before is not None and after.flaky > before.flaky:
-        yield f"gate: {_describe_flaky(after)}"
+        yield f"gate: {describe_flaky(after)}"
     before = before or NEW_GATE
     if after.red is not None and before.red is None:
         yield f"gate: {describe_red(after)}"
@@ -38,7 +38,7 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
     if gate.red is not None:
         yield describe_red(gate)
     if gate.flaky:
-        yield _describe_flaky(gate)
+        yield describe_flaky(gate)
 
 
 def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
@@ -47,7 +47,7 @@ def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     if job.tally.failed_checks:
         yield "gate", f"sent back {counted(job.tally.failed_checks, 'proposal')} that broke the check"
     if gate is not None and gate.flaky:
-        yield "flaky", _describe_flaky(gate)
+        yield "flaky", describe_flaky(gate)
     for state in view.left_in_queue:
         yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.task_id[:SHORT_ID]}"
     if (published := job.published) is None:
@@ -69,6 +69,7 @@ def describe_red(gate: GateState) -> str:
     return f"{f'change {gate.red}' if gate.red else 'the base commit'} fails the check: {last_line:.160}"
 
 
-def _describe_flaky(gate: GateState) -> str:
+def describe_flaky(gate: GateState) -> str:
+    """Count the checks that have passed on a second run, and name their tests."""
     tests = f": {plain(first_names(gate.flaky_tests, NAMES_SHOWN))}" if gate.flaky_tests else ""
     return f"the check has failed and then passed on the same files, {counted(gate.flaky, 'time')}{tests}"

@@ -8,7 +8,7 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line, told_apart
-from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_red
+from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_flaky, describe_red
 from codeconvoy.orchestrator.ui.cli.terminal.requests import request_lines, requests_of
 from codeconvoy.orchestrator.views.cost import cents, spending
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView
@@ -99,6 +99,8 @@ def _job_lines(view: JobView) -> Iterator[Text]:
             yield Text(f"  {step}{delay}", "yellow" if trouble else "dim")
     if (gate := view.observed.gate) is not None and gate.red is not None:
         yield Text(f"  {one_line(describe_red(gate))}", "red")
+    elif gate is not None and gate.flaky:
+        yield Text(f"  {one_line(describe_flaky(gate))}", "yellow")
 
 
 def _goal_lines(goals: Sequence[GoalView], width: int, height: int) -> list[Text]:

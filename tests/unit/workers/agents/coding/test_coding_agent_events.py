@@ -295,3 +295,10 @@ def test_only_a_marked_question_counts(message: str, question: str) -> None:
     for line in message.encode().splitlines():
         plain = progress_after(plain, line, None)
     assert Progress(summary=message).question == plain.question == question
+
+
+def test_a_question_has_the_text_that_leads_up_to_it() -> None:
+    message, plain = "There are two rates.\nBoth work.\nQUESTION: Which?\n- today's", Progress()
+    for line in message.encode().splitlines():
+        plain = progress_after(plain, line, None)
+    assert Progress(summary=message).preamble == plain.preamble == "There are two rates.\nBoth work."

@@ -1,11 +1,17 @@
 """Decides a split vote in the name of a person."""
 
+import asyncio
+import os
+from pathlib import Path
+
 from codeconvoy.orchestrator.actions.requests import send_command
-from codeconvoy.orchestrator.fleet.client import git_identity
+from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
 from codeconvoy.schemas.commands import ApproveCommand, RejectCommand
 from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.voting import MAX_VOTER_CHARS
+from codeconvoy.workers.git.identity import read_user
 
 
 async def cast_vote(
@@ -18,9 +24,16 @@ async def cast_vote(
         Unavailable: no orchestrator answers.
     """
     decision = decision_of(job, state)
-    person = await git_identity(job.spec.repository if job.spec else "")
+    person = await asyncio.to_thread(_voter_name, job.spec.repository if job.spec else "")
     command = ApproveCommand if approved else RejectCommand
     await send_command(
         fleet, command(job_id=decision.job_id, task_id=decision.task_id, by=person, text=comment)
     )
     return decision
+
+
+def _voter_name(repository: str) -> str:
+    """Return the user as git names them in a repository, or here if that is remote; else their login."""
+    user = read_user(Path(repository if os.path.isdir(repository) else "."))
+    name = f"{user.name} <{user.email}>" if user else ""
+    return name if 0 < len(name) <= MAX_VOTER_CHARS and name.isprintable() else user_name()

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.sentences import describe_step, sentence
+from codeconvoy.orchestrator.views.sentences import describe_answer, describe_step, sentence
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import first_line, short_goal
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Wait, WaitCause
@@ -187,7 +187,7 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
     if unit.stage not in (Stage.DONE, Stage.GENERATE):
         return GoalState.STOPPED, "stopped before its reviews and tests had ended"
     if not (changed := {path for task in authors for path in task.state.changed}):
-        answer = next((first_line(task.answer) for task in authors if task.answer), "")
+        answer = next((describe_answer(task.answer) for task in authors if task.answer), "")
         return GoalState.DONE, f"answered: {answer}" if answer else "nothing to change"
     return GoalState.LANDED, f"landed, {_describe_landing(authors, len(changed))}"
 

@@ -8,11 +8,13 @@ from collections.abc import Callable, Sequence
 
 from codeconvoy.orchestrator.views.titles import first_line
 
+_MAX_CHARS = 500
 _TEST_FILE = re.compile(r"[^\s,]+::")
-_LABEL = re.compile(r"^[a-z][\w.-]*: (?=.*: )")
-"""The name of a role or a service, in front of a reason that has a subject of its own."""
+_LABEL = re.compile(r"[\w-]+(?: [A-Z][A-Za-z]+)*: (?=.*: )")
+"""The name of a role, a program or a service, in front of a reason that has a subject of its own."""
 _SHELL = re.compile(r"^\S*sh -l?c (['\"]?)(.*?)\1?$")
 _CHECKOUT = re.compile(r"(?<![\w/.])/checkout/")
+_ANSWER_MARK = re.compile(r"^[ #*_`]*ANSWER[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
 _TOOLS = {
     "running": ("bash", "shell", "run_shell_command"),
     "editing": ("edit", "multiedit", "write", "write_file", "replace", "create", "notebookedit"),
@@ -32,6 +34,7 @@ def _failed_check(cause: str) -> str:
 _REWORDINGS: Sequence[tuple[str, Callable[..., str]]] = (
     (r"in (\d+) rounds: (.*)", lambda rounds, rest: f"{sentence(rest)}, {rounds} times"),
     (r"the check fails once this change is combined with all that has landed: ?(.*)", _failed_check),
+    (r"the check fails with its edits: ?(.*)", _failed_check),
     (r"The check fails with the tests that \S+ has added: ?(.*)", _failed_check),
     (
         r"(?:The reviewers rejected the change\.|the change was not approved:) (.+?) rejected(?:: (.*))?",
@@ -46,11 +49,13 @@ _REWORDINGS: Sequence[tuple[str, Callable[..., str]]] = (
 
 def sentence(reason: str) -> str:
     """Return the first line of a stored reason without internal terms, and without a chain of colons."""
-    line = first_line(reason)
+    line = first_line(reason)[:_MAX_CHARS]
     for pattern, reword in _REWORDINGS:
         if found := re.fullmatch(pattern, line):
             return reword(*found.groups())
-    line = re.sub(r"\bsnapshot (?=\d)", "change ", _LABEL.sub("", line))
+    if label := _LABEL.match(line):
+        return sentence(line[label.end() :])
+    line = re.sub(r"\bsnapshot (?=\d)", "change ", line)
     line = re.sub(r"\b(the|its|a) proposal\b", r"\1 change", line)
     subject, _, details = line.rstrip(":").partition(": ")
     return f"{subject} ({_listed(details)})" if details else subject
@@ -58,6 +63,11 @@ def sentence(reason: str) -> str:
 
 def _listed(details: str) -> str:
     return details.replace(": ", ", ")
+
+
+def describe_answer(answer: str) -> str:
+    """Return the first line of an agent's answer, without the word that marks it as one."""
+    return first_line(_ANSWER_MARK.split(answer, maxsplit=1)[-1])
 
 
 def describe_step(step: str) -> str:

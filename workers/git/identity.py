@@ -54,6 +54,15 @@ def read_identity(settings: IdentitySettings, source: Source) -> Identity:
     return choose_identity(settings, _read_config(source), os.environ)
 
 
+def read_user(directory: Path) -> Person | None:
+    """Return the author of the user's own commits in a folder; None if git has no address for them.
+
+    Raises:
+        BadInput: git's configuration is invalid.
+    """
+    return choose_identity(IdentitySettings(), _list_config(None, {}, directory), os.environ).author
+
+
 def choose_identity(
     settings: IdentitySettings, config: Mapping[str, str], environment: Mapping[str, str]
 ) -> Identity:
@@ -86,8 +95,20 @@ def _read_config(source: Source) -> dict[str, str]:
     """Read git's configuration for a repository. Of the repository's own, only harmless keys are kept."""
     # A mirror has no remote, but `includeIf "hasconfig:remote.*.url:…"` asks for one.
     remote = {"remote.origin.url": source.location.url} if isinstance(source.location, Remote) else {}
+    config = _list_config(Path(source.repo.path), remote)
+    key_file = os.path.join(source.repo.workdir or source.repo.path, config.get("user.signingkey", ""))
+    if config.get("gpg.format") == "ssh" and os.path.isfile(key_file):  # git takes it from the work tree
+        config["user.signingkey"] = key_file
+    return config
+
+
+def _list_config(
+    repository: Path | None, extra: Mapping[str, str], directory: Path | None = None
+) -> dict[str, str]:
     try:
-        listed = git(Path(source.repo.path), ["config", "--list", "--show-scope", "-z"], config=remote)
+        listed = git(
+            repository, ["config", "--list", "--show-scope", "-z"], config=extra, directory=directory
+        )
     except GitFailed as failed:
         raise BadInput("git config", failed.reason, "Correct it: see `git config --list`") from failed
     parts, config = listed.split("\0"), {}
@@ -95,7 +116,4 @@ def _read_config(source: Source) -> dict[str, str]:
         key, has_value, value = entry.partition("\n")
         if scope in _USER_SCOPES or _REPOSITORY_MAY_SET.fullmatch(key):
             config[key] = value if has_value else "true"
-    key_file = os.path.join(source.repo.workdir or source.repo.path, config.get("user.signingkey", ""))
-    if config.get("gpg.format") == "ssh" and os.path.isfile(key_file):  # git takes it from the work tree
-        config["user.signingkey"] = key_file
     return config

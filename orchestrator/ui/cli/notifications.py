@@ -89,7 +89,9 @@ class Notifier:
         self._sent.update(one.key for one in found)
         if found and sys.stderr.isatty():
             with suppress(OSError):  # the terminal may be gone
-                print("\a", end="", file=sys.stderr, flush=True)  # noqa: T201
+                # Through the proxy of a live screen, the bell would become an empty line.
+                terminal = getattr(sys.stderr, "rich_proxied_file", sys.stderr)
+                print("\a", end="", file=terminal, flush=True)
         if self._command:
             self._running = [task for task in self._running if not task.done()]
             self._running += (asyncio.create_task(self._send(one, job)) for one in found)

@@ -33,6 +33,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import cancel_and_wait
 from codeconvoy.orchestrator.ui.cli.notifications import notifications_of
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, open_job_lines
+from codeconvoy.orchestrator.ui.cli.terminal.requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.goals import goals_of
@@ -107,7 +108,9 @@ def job_lines(job: JobState, continued: Collection[str], *, is_served: bool) -> 
     if job.job_id in continued:
         yield "continued by a later job"
         return
-    for notification in notifications_of(job):
+    for request in requests_of(view):
+        yield from str(request).splitlines()
+    for notification in notifications_of(job) if job.ended else ():
         if job.status is not JobStatus.SUCCEEDED:
             yield short_goal(notification.message)
         yield from notification.commands

@@ -32,6 +32,7 @@ MARKS = {
 ID_CHARS = 6
 _URGENCY = {state: rank for rank, state in enumerate(GoalState)}
 _WIDTH_FOR_IDS, _WIDTH_FOR_ROLES, _MAX_ROLE_WIDTH = 72, 100, 16
+_LEAST_BRANCH_WIDTH = 12
 _GAP = "  "
 # By the label of the work of a task that belongs to no goal.
 _JOB_STEPS = {
@@ -77,7 +78,11 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
     rest = Text(" · ").join(parts)
     branch = one_line(view.branch)
     room = min(cell_len(branch), width - rest.cell_len - 3)
-    return Text.assemble((fitted(branch, room), "bold"), " · ", rest) if room > 1 else rest
+    return (
+        Text.assemble((fitted(branch, room), "bold"), " · ", rest)
+        if branch and room >= min(len(branch), _LEAST_BRANCH_WIDTH)
+        else rest
+    )
 
 
 def _clock(seconds: float) -> str:

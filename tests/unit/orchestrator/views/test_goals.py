@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.orchestrator.views.goals import GoalState, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.sentences import describe_step, sentence
+from codeconvoy.orchestrator.views.sentences import describe_answer, describe_step, sentence
 from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy
@@ -89,6 +89,8 @@ def test_a_file_whose_change_was_taken_back_has_not_landed():
     ("stored", "shown"),
     [
         ("in 3 rounds: codex: exit status 1: Error: no key\nmore", "exit status 1 (Error, no key), 3 times"),
+        ("Claude Code: the check fails with its edits: t.py::test_tax failed", "test_tax fails"),
+        ("Gemini CLI: api.py: F821: Undefined name", "api.py (F821, Undefined name)"),
         ("changed since snapshot 4: a.py", "a.py changed in the meantime"),
         ("the check fails once this change is combined with all that has landed:\nout", "the check fails"),
         ("the check fails once this change is combined with all that has landed: a, b failed", "a, b fail"),
@@ -104,3 +106,4 @@ def test_steps_are_phrases():
     steps = ("Bash pytest -q", "Edit /checkout/a.py", "/bin/bash -lc 'make test'", "Thinking hard")
     phrases = ["running pytest -q", "editing a.py", "running make test", "Thinking hard"]
     assert list(map(describe_step, steps)) == phrases
+    assert describe_answer("I have looked.\n**ANSWER:** A race.\nIn detail…") == "A race."

@@ -19,6 +19,7 @@ from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.leases import Leases
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
+from codeconvoy.workers.runtime.engine.sharing import Loads
 from tests.contract.worlds import PARTITIONS, SECONDS, World, context_on, read_all
 from tests.support.fakes.engine_stores import MemoryAttempts, NoLeases
 
@@ -127,6 +128,7 @@ class Place:
     fails: Callable[[Sequence[Outgoing]], Exception | None] = lambda outputs: None
     tracing: Tracing = OFF
     leases: Leases = field(default_factory=NoLeases)
+    loads: Loads | None = None
 
     @asynccontextmanager
     async def engine(
@@ -140,7 +142,17 @@ class Place:
         producer = bus.producer
         bus.producer = lambda client_id: Failing(producer(client_id), self.fails)  # type: ignore[method-assign]
         context = context_on(bus, f"{self.source}.group", self.letters, health=health, tracing=self.tracing)
-        engine = PoolEngine(work, context, self.source, self.attempts, self.leases, limits, hide, hurry)
+        engine = PoolEngine(
+            work,
+            context,
+            self.source,
+            self.attempts,
+            self.leases,
+            limits,
+            hide,
+            hurry,
+            loads=self.loads,
+        )
         stop = stop or asyncio.Event()
         running = asyncio.create_task(engine.run(stop))
         try:

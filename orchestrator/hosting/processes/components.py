@@ -47,6 +47,7 @@ from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.engine.leases import RedisLeases
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
+from codeconvoy.workers.runtime.engine.sharing import RedisLoads
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.job_projector import JobProjector
 from codeconvoy.workers.runtime.projection.projector import (
@@ -204,6 +205,8 @@ class ComponentMaker:
         fleet, context = self._fleet, self._context(role, f"worker.{role}", health)
         attempts = RedisAttempts(fleet.redis, fleet.redis_prefix, context.group)
         leases = RedisLeases(fleet.redis, fleet.redis_prefix, context.group)
+        # A workspace stays with its service worker, which has its caches and the gate's runs.
+        loads = None if role in SERVICE_SLOTS else RedisLoads(fleet.redis, fleet.redis_prefix, context.group)
         topic, grace = fleet.topics.tasks(role), fleet.settings.grace_seconds
         # On its user's own machine the whole fleet stops, and that user waits for it.
         pause_seconds = 0.0 if fleet.settings.own_machine else min(grace, MAX_PAUSE_SECONDS)
@@ -211,7 +214,16 @@ class ComponentMaker:
 
         def make() -> PoolEngine:
             return PoolEngine(
-                handler(), context, topic, attempts, leases, limits, fleet.redact, self._hurry, pause.hold
+                handler(),
+                context,
+                topic,
+                attempts,
+                leases,
+                limits,
+                fleet.redact,
+                self._hurry,
+                pause.hold,
+                loads,
             )
 
         return partial(_restarting, role, make, health, fleet.redact)

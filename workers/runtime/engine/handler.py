@@ -76,3 +76,5 @@ class PoolLimits:
     """The interval between two renewals of a lease, and between two reads of it."""
     lease_seconds: float = 15.0
     """A lease that is not renewed for so long expires."""
+    slow_seconds: float = 5.0
+    """About the time of a rebalance. Partitions move to a free worker only if tasks take longer."""

@@ -111,6 +111,9 @@ class _Turns:
             self._remove(lane)
             self.append(lane)
 
+    def __iter__(self) -> Iterator[Lane]:
+        return iter(self._priorities)
+
     def next(self) -> Lane | None:
         """Take the lane whose turn it is, or None."""
         if not self._lines:
@@ -218,6 +221,16 @@ class Lanes:
         """Put the lanes in line whose leases were released. They go first: their tasks were begun."""
         for lane in reversed(list(self._lanes.values())):
             self._queue(lane, is_first=True)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether all slots are taken."""
+        return self.running >= self._slots
+
+    @property
+    def has_ready(self) -> bool:
+        """Whether a task waits for nothing but a slot."""
+        return any(lane.waiting for lane in self._ready)
 
     @property
     def unblocks_at(self) -> float | None:

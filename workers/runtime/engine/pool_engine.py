@@ -10,7 +10,8 @@ side by side:
 
 Tasks that finish out of order are in the commit's metadata (see `done_offsets`), so a crash repeats only the
 tasks in flight. A task that kills its process is found and given up (see `crash_counts`). Partitions come and
-go in `pool_rebalances`; running tasks outlast a stop in `grace_period`.
+go in `pool_rebalances`; running tasks outlast a stop in `grace_period`. A full engine leaves its partitions
+to free ones in `sharing`.
 """
 
 import asyncio
@@ -21,6 +22,7 @@ from functools import partial
 from typing import Any
 
 from codeconvoy.schemas.errors import BusError
+from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
@@ -40,6 +42,7 @@ from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
 from codeconvoy.workers.runtime.engine.leases import Leases
 from codeconvoy.workers.runtime.engine.pool_rebalances import PoolRebalances
 from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
+from codeconvoy.workers.runtime.engine.sharing import Loads, Sharing
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 from codeconvoy.workers.runtime.engine.wakeup import woken_by
 
@@ -60,8 +63,9 @@ class PoolEngine:
         redact: Redact = str,
         hurry: asyncio.Event | None = None,
         pause: Callable[[], bool] = lambda: True,
+        loads: Loads | None = None,
     ) -> None:
-        """`hurry` and `pause` are those of the `GracePeriod`."""
+        """`hurry` and `pause` are those of the `GracePeriod`. Without `loads`, it shares no tasks."""
         self._handler, self._context, self._topic = handler, context, topic
         self._limits = limits = limits or PoolLimits()
         self._metrics = context.metrics
@@ -104,6 +108,7 @@ class PoolEngine:
             pause=pause,
             report_health=partial(self._report_health, progressed=True),
         )
+        self._sharing = loads and Sharing(loads, self._held.owner, limits, self._lanes, self._assigned)
         self._helpers: list[asyncio.Task[None]] = []
         self._polled_at = self._trusted_from = 0.0
 
@@ -118,12 +123,8 @@ class PoolEngine:
             stack.push_async_callback(self._handler.close)
             self._producer = context.bus.producer(f"{context.group}.{context.instance}")
             stack.push_async_callback(self._producer.close)
-            # Agents work on while the broker is away, and their results are kept.
-            self._consumer = context.bus.consumer(
-                context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
-            )
-            stack.push_async_callback(self._consumer.close)
-            stack.enter_context(woken_by(stop, self._consumer))
+            self._join()
+            stack.push_async_callback(self._close_consumer)
             stack.push_async_callback(self._held.update)
             self._run_beside(stack, self._held.run())
             # An engine that is restarted in this process must not meet a task that has not ended yet.
@@ -131,8 +132,48 @@ class PoolEngine:
             stack.push_async_callback(self._starter.stop)
             self._run_beside(stack, self._awaited.run())
             self._run_beside(stack, self._committer.run())
-            await self._turn(stop, self._consumer)
+            await self._work_in_group(stop)
+            while not stop.is_set():
+                await self._stay_out_while_full(stop)
+                if not stop.is_set():
+                    self._join()
+                    await self._work_in_group(stop)
             await self._finish()
+
+    def _join(self) -> None:
+        context = self._context
+        # Agents work on while the broker is away, and their results are kept.
+        self._consumer = context.bus.consumer(
+            context.group, [self._topic], self._rebalances, context.instance, outlasts_outages=True
+        )
+
+    async def _close_consumer(self) -> None:
+        await self._consumer.close()
+
+    async def _work_in_group(self, stop: asyncio.Event) -> None:
+        """Turn the loop until `stop` is set, or a free worker should get the partitions."""
+        sharing = self._sharing
+        leaving = asyncio.create_task(sharing.until_due_to_leave() if sharing else _never())
+        try:
+            with woken_by(stop, self._consumer):
+                await self._turn(lambda: stop.is_set() or leaving.done(), self._consumer)
+            if leaving.done():
+                leaving.result()
+        finally:
+            await _cancel(leaving)
+
+    async def _stay_out_while_full(self, stop: asyncio.Event) -> None:
+        logger.info(
+            "leaving the consumer group until a slot is free, so that a free worker gets waiting tasks"
+        )
+        await self._leave()
+        if left := [one.at for one in self._assigned.values()]:  # the broker has not answered
+            await self._rebalances.lost(left)
+        self._metrics.lag.set(0)
+        while self._lanes.is_full and not stop.is_set():
+            self._check_helpers()
+            self._report_health(progressed=False)
+            await sleep_unless(stop, self._limits.poll_seconds)
 
     def _run_beside(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
         """Run endless work until the stack unwinds. If it fails, the next turn raises its error."""
@@ -142,12 +183,15 @@ class PoolEngine:
     async def _finish(self) -> None:
         """Leave the group first, so that other workers take the waiting tasks while the running ones end."""
         ends = asyncio.get_running_loop().time() + self._limits.grace_seconds
+        await self._leave()
+        await self._grace_period.wait(ends)
+
+    async def _leave(self) -> None:
         try:
             await self._rebalances.give_back(list(self._assigned))
             await self._consumer.close()
         except BusError as error:  # leased tasks need no consumer, and must not lose their grace period
             logger.warning("failed to leave the consumer group: %s", error)
-        await self._grace_period.wait(ends)
 
     async def _produce(self, outputs: Sequence[Outgoing]) -> None:
         await self._producer.write(outputs)
@@ -155,15 +199,12 @@ class PoolEngine:
     async def _commit(self, offsets: Mapping[TopicPartition, Committed]) -> None:
         await self._consumer.commit(offsets)
 
-    async def _turn(self, stop: asyncio.Event, consumer: Consumer) -> None:
+    async def _turn(self, is_over: Callable[[], bool], consumer: Consumer) -> None:
         looked_at = 0.0
         clock = asyncio.get_running_loop().time
         self._polled_at = clock()
-        while not stop.is_set():
-            for helper in self._helpers:
-                if helper.done():
-                    helper.result()
-            self._starter.check()
+        while not is_over():
+            self._check_helpers()
             records = await consumer.poll(self._limits.batch, self._poll_timeout(clock()))
             self._note_poll(clock())
             self._context.health.is_broker_away = consumer.is_broker_away
@@ -175,6 +216,12 @@ class PoolEngine:
                 looked_at = clock()
                 await self._check_lag_and_skips(consumer)
             self._report_health(progressed=bool(records))
+
+    def _check_helpers(self) -> None:
+        for helper in self._helpers:
+            if helper.done():
+                helper.result()
+        self._starter.check()
 
     def _note_poll(self, now: float) -> None:
         """Note the end of a poll. After a long gap, the client needs a moment to notice lost partitions."""
@@ -216,6 +263,8 @@ class PoolEngine:
     def _use_free_slot(self, ended: Delivery) -> None:
         """Start the next task at once: it need not wait for the next turn."""
         self._start()
+        if self._sharing:
+            self._sharing.note_end()
         if ended.assignment.is_paused or ended.retries:  # the loop resumes partitions, and times retries
             self._consumer.wakeup()
 
@@ -257,6 +306,10 @@ class PoolEngine:
             assignment.offsets.read_again(offset)
             self._committer.touch(at.partition)
             await consumer.seek(at, offset + 1)
+
+
+async def _never() -> None:
+    await asyncio.Event().wait()
 
 
 async def _cancel(task: "asyncio.Task[None]") -> None:

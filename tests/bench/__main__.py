@@ -23,6 +23,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
     board,
     coding_agents,
+    crowd,
     failover,
     gate,
     landing,
@@ -39,6 +40,7 @@ Measure = Callable[[Ground], Iterator[Figure]]
 
 ALL: Mapping[str, Measure] = {
     "agents": coding_agents.measure,
+    "crowd": crowd.measure,
     "scaling": scaling.measure,
     "gate": gate.measure,
     "runs": gate.measure_runs,
@@ -99,6 +101,7 @@ def _options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument(
         "--against", type=Path, metavar="CONVOY", help="another version's command, for `start`"
     )
+    parser.add_argument("--repository", type=Path, metavar="PATH", help="a Python project, for `crowd`")
     given = parser.parse_args(arguments)
     unknown = [name for name in given.names if name not in ALL]
     if unknown:
@@ -108,8 +111,9 @@ def _options(arguments: Sequence[str]) -> argparse.Namespace:
 
 def _measure(name: str, given: argparse.Namespace, say: Callable[[str], None]) -> Iterator[Figure]:
     against = given.against and given.against.absolute()
+    repository = given.repository and given.repository.absolute()
     with TemporaryDirectory(prefix="convoy-bench-") as directory, ExitStack() as services:
-        yield from ALL[name](Ground(Path(directory), given.scale, say, services, against))
+        yield from ALL[name](Ground(Path(directory), given.scale, say, services, against, repository))
 
 
 def _commit() -> str:

@@ -25,6 +25,7 @@ from tests.bench.user import User
 from tests.support.git_repos import git
 
 AGENTS, SLEEP_SECONDS, SIZES, PREPARED_FILES = 10, 30, (500, 7_000, 70_000), 30_000
+AIM = 0.6
 AGENT = 'began=$(date +%s.%N); set -- $(grep "^append "); sleep "$3"; echo "# began $began" >> "$2"'
 ROLES = f"""
 [roles.agent]
@@ -79,7 +80,7 @@ def measure(ground: Ground) -> Iterator[Figure]:
                 yield Figure(f"{name}: {part}", ours, unit, "worktrees", theirs, at_most=True)
         user.run(cases[0].repo, "audit")
     mean = geometric_mean(ratios)
-    yield Figure("agents: CPU", mean, "times", "worktrees", 1.0, 1.0, at_most=True, how="geometric mean")
+    yield Figure("agents: CPU", mean, "times", "worktrees", 1.0, AIM, at_most=True, how="geometric mean")
 
 
 def _path(number: int) -> str:
@@ -87,21 +88,26 @@ def _path(number: int) -> str:
 
 
 def _case(ground: Ground, name: str, files: int, prepare: str = "") -> Case:
-    """Create a packed repository with files of 4 kB, ten in each folder."""
-    repo, rng = ground.directory / re.sub(r"\W", "", name), random.Random(files)
-    git(ground.directory, "init", "--initial-branch=main", repo.name)
+    repo = ground.directory / re.sub(r"\W", "", name)
+    generate(repo, [_path(number) for number in range(files)])
+    agents, seconds = ground.count(AGENTS, 2), ground.count(SLEEP_SECONDS, 0)
+    goals = [f"append {_path(agent * files // agents)} {seconds}" for agent in range(agents)]
+    return Case(name, repo, goals, prepare)
+
+
+def generate(repo: Path, paths: list[str]) -> None:
+    """Create a packed repository with files of 4 kB."""
+    rng = random.Random(len(paths))
+    git(repo.parent, "init", "--initial-branch=main", repo.name)
     for setting in (("user.name", "bench"), ("user.email", "bench@example.com")):
         git(repo, "config", *setting)
     stream = ["commit refs/heads/main\ncommitter bench <bench@example.com> 0 +0000\ndata 0\n"]
     stream.append("M 644 inline .gitignore\ndata 5\ndeps\n")
-    for number in range(files):
+    for path in paths:
         text = "".join(f"setting_number_{line} = {rng.random()}\n" for line in range(100))
-        stream.append(f"M 644 inline {_path(number)}\ndata {len(text)}\n{text}")
+        stream.append(f"M 644 inline {path}\ndata {len(text)}\n{text}")
     load = ("git", "fast-import", "--quiet", "--depth=0")
     subprocess.run(load, cwd=repo, input="".join(stream), text=True, check=True)
-    agents, seconds = ground.count(AGENTS, 2), ground.count(SLEEP_SECONDS, 0)
-    goals = [f"append {_path(agent * files // agents)} {seconds}" for agent in range(agents)]
-    return Case(name, repo, goals, prepare)
 
 
 def _with_worktrees(case: Case) -> str:

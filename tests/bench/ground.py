@@ -44,6 +44,8 @@ class Ground:
     services: ExitStack
     against: Path | None = None
     """The command of another version, to compare with."""
+    repository: Path | None = None
+    """A real project, to use in place of a generated one."""
 
     @cached_property
     def kafka(self) -> str:

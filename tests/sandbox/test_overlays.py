@@ -7,7 +7,7 @@ import random
 import sys
 import threading
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 
 import pytest
 
@@ -140,7 +140,8 @@ def test_it_does_so_with_a_submodule_and_lfs(tmp_path):
 
 @pytest.mark.parametrize("watches", [0, 4, 100])
 def test_each_agent_has_its_own_reads_and_edits(tmp_path, monkeypatch, watches):
-    monkeypatch.setattr(opened_files, "_allowance", lambda name: threading.Semaphore(watches))
+    monkeypatch.setattr(opened_files, "_allowance", lambda name: watches)
+    monkeypatch.setattr(opened_files, "_shares", cache(opened_files._Shares))
     repo = repository(tmp_path / "repo", FILES)
     shell(repo, "ln -s d/b link; git add link; git commit -m Link")
     place = CheckoutWorld(tmp_path, repo)

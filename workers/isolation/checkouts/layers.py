@@ -5,6 +5,7 @@ import os
 import weakref
 from collections import defaultdict
 from collections.abc import Container, Iterator
+from functools import cached_property
 from pathlib import Path
 
 from codeconvoy.workers.isolation.checkouts.file_table import FileTable
@@ -20,6 +21,7 @@ _KEPT = 2
 """Layers for one base commit, so that checks before and after a large change don't evict each other's."""
 _MAX_DIFFERENCE = 0.25
 """A snapshot that differs from each layer in more than this share of its files gets a new one."""
+_SELDOM_READ = (".po", ".mo", ".png", ".jpg", ".gif", ".svg", ".ico", ".woff", ".woff2")
 
 
 class Layer:
@@ -59,6 +61,11 @@ class Layer:
         for folder in {parent for paths in self.by_folder.values() for parent in parents_of(paths[0])}:
             self._subfolders[folder.rpartition("/")[0]].append(folder)
 
+    @cached_property
+    def ranked_folders(self) -> list[str]:
+        """The folders that hold files, beginning with those in which an agent is most likely to read."""
+        return sorted(self.by_folder, key=lambda one: -sum(map(_interest, self.by_folder[one])))
+
     def files_outside(self, excluded: Container[str]) -> Iterator[str]:
         """Yield the files that are neither excluded nor in an excluded folder."""
         waiting = [""]
@@ -66,6 +73,10 @@ class Layer:
             folder = waiting.pop()
             yield from (path for path in self.by_folder.get(folder, ()) if path not in excluded)
             waiting += (path for path in self._subfolders.get(folder, ()) if path not in excluded)
+
+
+def _interest(path: str) -> int:
+    return 0 if path.endswith(_SELDOM_READ) else 1
 
 
 class Layers:

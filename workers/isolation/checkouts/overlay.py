@@ -19,11 +19,11 @@ logger = logging.getLogger(__name__)
 class Overlay:
     """A checkout on top of a layer. A file is *shared* until the kernel copies it up for its first write."""
 
-    def __init__(self, sandbox: Sandbox, layer: Layer) -> None:
+    def __init__(self, sandbox: Sandbox, layer: Layer, needs_all_reads: bool) -> None:
         """Use `mount_snapshot`."""
         self.layer, self._path = layer, sandbox.checkout
         self._upper = Directory(sandbox.checkout)  # opened before the mount, so it never shows the layer
-        self.opened = OpenedFiles(layer.files)
+        self.opened = OpenedFiles(layer.files, is_exact=needs_all_reads)
 
     def own_names(self, folder: str) -> set[str]:
         """Return the names in a folder at or below which anything was written or deleted."""
@@ -49,10 +49,11 @@ class Overlay:
                             os.chown(name, -1, -1, dir_fd=at, follow_symlinks=False)
 
     def record_reads(self) -> None:
-        """Watch the shared files. Those that can't be watched are copied up, and so get access times."""
+        """Watch the shared files. If all reads are needed, unwatched ones are copied up for access times."""
         folders = self.layer.by_folder
-        watched = self.opened.watch(self._path, sorted(folders, key=lambda one: -len(folders[one])))
-        unwatched = [path for folder in folders.keys() - watched for path in folders[folder]]
+        watched = self.opened.watch(self._path, self.layer.ranked_folders)
+        copied = folders.keys() - watched if self.opened.is_exact else ()
+        unwatched = [path for folder in copied for path in folders[folder]]
         self.copy_up((*unwatched, *self.layer.files.select(_is_symlink)))
 
     def close(self) -> None:
@@ -65,8 +66,16 @@ def _is_symlink(path: str, entry: Entry) -> bool:
     return entry.mode is Mode.SYMLINK
 
 
-async def mount_snapshot(sandbox: Sandbox, tree: SnapshotTree, prepared: Prepared | None) -> Overlay | None:
+async def mount_snapshot(
+    sandbox: Sandbox,
+    tree: SnapshotTree,
+    prepared: Prepared | None,
+    *,
+    needs_all_reads: bool = True,
+) -> Overlay | None:
     """Mount a layer near a snapshot, and the large prepared folders, in an empty sandbox.
+
+    Without `needs_all_reads`, reads go unnoticed in the folders for which inotify has no room.
 
     Returns:
         None if the checkout has to be a full copy: it is small, or this machine has no overlays.
@@ -79,7 +88,7 @@ async def mount_snapshot(sandbox: Sandbox, tree: SnapshotTree, prepared: Prepare
     except OSError as error:
         logger.warning("copying a checkout into memory, since the cache can't be written: %s", error)
         return None
-    overlay = Overlay(sandbox, layer)
+    overlay = Overlay(sandbox, layer, needs_all_reads)
     sandbox.on_close(overlay.close)
     further = prepared.layers_beneath(sandbox, tree.files, layer.files) if prepared else ()
     if await sandbox.add_layers([layer.root, *further], renames=True):

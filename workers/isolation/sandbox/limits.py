@@ -26,7 +26,7 @@ class Limits:
     output_bytes: int = 16 * 1024
     """Kept of the end of what a program reports."""
     tick_seconds: float = 0.02
-    """Interval between checks of the limits that the kernel does not enforce here."""
+    """The shortest interval between checks of the limits that the kernel does not enforce here."""
 
 
 FOR_CHECKOUTS = Limits(

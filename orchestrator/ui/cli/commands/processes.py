@@ -4,6 +4,7 @@ import asyncio
 import faulthandler
 import logging
 import os
+import resource
 import signal
 import socket
 from collections.abc import Sequence
@@ -184,6 +185,9 @@ async def _serve(
 ) -> None:
     """Run the components, and serve the status of the process, until they have drained."""
     title = ", ".join(f"{kind} {role}".strip() for kind, role in wanted)
+    # Each sandbox takes some twenty descriptors, and the usual soft limit is 1,024.
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     # The threads that the components would have in processes of their own: none waits for another's.
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS * len(wanted), "work"))
     async with connect(settings, os.environ, title, name) as fleet:

@@ -26,6 +26,9 @@ INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: signal.SIGTERM}
 """Maps a signal to this process to the signal that the command's process group gets."""
 END_SECONDS = 10.0
 """Timeout for killed processes to end."""
+_FILLED_A_SECOND, _MAX_PAUSE_SECONDS = 8 * 1024**3, 0.5
+"""About the bytes of new memory that a few cores can touch in a second. Looking all the time would cost each
+waiting agent a hundredth of a core."""
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 
 
@@ -105,6 +108,8 @@ class _Watch:
         self._plan, self._written = plan, written
         self._limits = {"memory", "processes"} - set(held)
         self._filled = self._bytes_in_files()
+        self.pause = plan.tick_seconds if self._limits else 3600.0
+        """The time until the next look, in which no limit can be exceeded by much."""
 
     def _bytes_in_files(self) -> int:
         if not self._plan.namespaces:
@@ -125,6 +130,9 @@ class _Watch:
             return f"memory: over {self._plan.memory_bytes >> 20} MiB"
         if "processes" in self._limits and usage.threads > self._plan.processes:
             return f"processes: over {self._plan.processes}"
+        if "processes" not in self._limits:
+            room = self._plan.memory_bytes - usage.memory_bytes - files
+            self.pause = max(self._plan.tick_seconds, min(room / _FILLED_A_SECOND, _MAX_PAUSE_SECONDS))
         return ""
 
 
@@ -151,7 +159,7 @@ def _unset(plan: LaunchPlan, held: Collection[str]) -> list[str]:
 def _watch(plan: LaunchPlan, child: int, watch: _Watch) -> int:
     """Wait until the child has ended, or SIGTERM came, or a limit was exceeded. Returns its exit status."""
     while True:
-        caught = signal.sigtimedwait(_SIGNALS, plan.tick_seconds if watch.needed else 3600.0)
+        caught = signal.sigtimedwait(_SIGNALS, watch.pause)
         number = signal.Signals(caught.si_signo) if caught is not None else None
         if number is signal.SIGTERM:
             return 128 + signal.SIGKILL

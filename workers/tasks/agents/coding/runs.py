@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
+from codeconvoy.schemas.events import Consistency
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import Task
@@ -107,7 +108,8 @@ class AgentRuns:
         prepared = warm.files
         async with await self._open_sandbox(tree, prepared) as sandbox, AsyncExitStack() as stack:
             conflicts: Mapping[str, str] = {}
-            overlay = await mount_snapshot(sandbox, tree, prepared)
+            is_strong = task.terms.consistency is Consistency.STRONG
+            overlay = await mount_snapshot(sandbox, tree, prepared, needs_all_reads=is_strong)
             if draft is None:
                 checkout = await tools.checkouts.open(
                     task.workspace, sandbox.checkout, begun.snapshot, overlay

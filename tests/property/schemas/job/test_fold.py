@@ -351,10 +351,10 @@ def _steer(job: JobSpec, seed: int, steps: int) -> SteeredWorld:
         assert state.status is not JobStatus.SUCCEEDED or (task.status is TaskStatus.DONE and not task.unread)
         if (
             task.status is TaskStatus.FAILED
-            and task.reason.endswith("no")
+            and task.reason.split(" rounds: ")[-1] == "no"
             and state.status is JobStatus.PARTIAL
         ):
-            assert task.task.role == "strong"
+            assert task.task.role == "strong", task.reason
     return world
 
 

@@ -228,6 +228,8 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
     """The job's budget is used up."""
     refusal: Refusal | None = None
     """The mistake in the job that keeps the round from being done."""
+    usage: Usage | None = None
+    """What the model calls of a failed round have cost."""
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):

@@ -16,6 +16,7 @@ from codeconvoy.orchestrator.views.waiting import (
     trouble_of,
     wait_of,
 )
+from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.results import Checked, Reviewed, Tested, Worked
 from codeconvoy.schemas.votes import Ballot
@@ -101,8 +102,10 @@ class TaskView:
 
     @property
     def usd(self) -> float:
-        """The dollars that its rounds and its running agent have reported."""
-        return self.history.usd + (self.activity.cost_usd if self.activity else 0)
+        """The dollars that it has cost. Without a ledger, its running agent reports those of this round."""
+        return self.history.usd + (
+            self.activity.cost_usd if self.activity and not has_ledger(self.job) else 0
+        )
 
     @property
     def marks(self) -> Sequence[RoundMark]:

@@ -4,10 +4,12 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET, Phase, wait_of
-from codeconvoy.schemas.job.cost import round_cost
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.budget import NANO
+from codeconvoy.schemas.job.cost import has_ledger, round_cost
 from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobFact, RoundAnswered
 
 SHORTEST_WAIT_MS = 1_000
 """A shorter time between the dispatch of a round and its start is not shown as a wait."""
@@ -59,7 +61,7 @@ class TaskHistory:
     was_merged: bool = False
     """One of its changes has landed through a merge with other work."""
     usd: float = 0.0
-    """The cost that the task's results have reported. A round without a result reports none."""
+    """The cost of its ended calls if the job has a ledger, or else what its rounds have reported."""
 
 
 _NEW_TRY = (TaskStatus.DISPATCHED, TaskStatus.WAITING, TaskStatus.HUMAN)
@@ -72,10 +74,14 @@ class Timeline:
         self.job = JobState(job_id=job_id)
         self.tasks: dict[str, TaskHistory] = {}
         self._reported_usd: dict[str, float] = {}
+        self._callers: dict[str, str] = {}
+        """The task of each open model call."""
 
     def add(self, fact: JobFact) -> None:
         """Fold the next fact of the job's log."""
         before, self.job = self.job, fold(self.job, fact)[0]
+        if isinstance(fact.payload, CallBegun | CallEnded):
+            self._book_call(before, fact.payload)
         for task_id, (old, new) in self.job.tasks.changed_since(before.tasks).items():
             assert new is not None, "no task is ever removed"
             history = self.tasks.setdefault(task_id, TaskHistory())
@@ -83,6 +89,13 @@ class Timeline:
             answer = fact.payload
             if isinstance(answer, RoundAnswered) and answer.task_id == task_id and old is not None:
                 self._note_answer(history, old, answer)
+
+    def _book_call(self, before: JobState, call: CallBegun | CallEnded) -> None:
+        """Give each task its part of the ledger, so that the parts add up to the job's cost."""
+        if isinstance(call, CallBegun):
+            self._callers[call.call_id] = call.task_id
+        elif (history := self.tasks.get(self._callers.pop(call.call_id, ""))) is not None:
+            history.usd += (self.job.ledger.spent.nano_usd - before.ledger.spent.nano_usd) / NANO
 
     def _move(self, history: TaskHistory, old: TaskState | None, new: TaskState) -> None:
         at, spans = self.job.updated_at, history.spans
@@ -109,10 +122,14 @@ class Timeline:
             landed = RoundMark(MarkKind.LANDED, self.job.updated_at, fact.summary, fact.answer.change)
             history.marks.append(landed)
             history.was_merged |= fact.merged_by is not None
-        author_usd = self._reported_usd.get(old.author, 0.0)
-        if fact.usage is not None and (usd := round_cost(old, fact.usage, author_usd)) is not None:
-            history.usd += usd
-            self._reported_usd[fact.task_id] = fact.usage.cost_usd
+        if fact.usage is not None and not has_ledger(self.job):
+            author_usd, has_failed = (
+                self._reported_usd.get(old.author, 0.0),
+                fact.answer.kind is AnswerKind.VOID,
+            )
+            if (usd := round_cost(old, fact.usage, author_usd, has_failed=has_failed)) is not None:
+                history.usd += usd
+                self._reported_usd[fact.task_id] = fact.usage.cost_usd
         for index, span in enumerate(history.spans if fact.seconds else ()):
             if span.phase is Phase.WORKING and span.round == fact.round and span.end is not None:
                 history.spans[index : index + 1] = span.started_at(span.end - round(1000 * fact.seconds))

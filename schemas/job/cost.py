@@ -1,7 +1,7 @@
 """Decides what a round and a job have cost.
 
-A job with a budget has a ledger of all its model calls. Any other job has only the costs that its proposals
-report, and a round that fails reports none.
+A job with a budget has a ledger of all its model calls. Any other job has only the costs that its rounds
+report when they end, and a round that is stopped reports none.
 """
 
 from codeconvoy.schemas.budget import has_cap
@@ -20,14 +20,19 @@ def job_cost(job: JobState, reported_usd: float) -> float:
     return job.ledger.total.usd if has_ledger(job) else reported_usd
 
 
-def round_cost(state: TaskState, usage: Usage, author_usd: float) -> float | None:
+def round_cost(
+    state: TaskState, usage: Usage, author_usd: float, *, has_failed: bool = False
+) -> float | None:
     """Return the dollars that a round adds to its job; None if its proposal repeats an earlier one.
 
     Args:
         state: the task before the round was answered.
         usage: what the round's proposal reports.
         author_usd: the cost that the latest proposal of `state.author` has reported.
+        has_failed: the round has made no proposal, so `usage` is only that of its own calls.
     """
+    if has_failed:
+        return usage.cost_usd
     is_accepted = state.acceptance is not None and state.acceptance.approval is not None
     if is_accepted or state.strategy is Strategy.LAST_WRITER_WINS:
         return None

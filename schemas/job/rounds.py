@@ -111,7 +111,8 @@ def _count_cost(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:
     if (step.spec.pull_request is None and not step.spec.until) or fact.usage is None:
         return state
     author_usd = step.tasks[state.author].usd if state.author else 0.0
-    if (usd := round_cost(state, fact.usage, author_usd)) is None:
+    has_failed = fact.answer.kind is AnswerKind.VOID
+    if (usd := round_cost(state, fact.usage, author_usd, has_failed=has_failed)) is None:
         return state
     step.change(usd=step.job.usd + usd)
     return msgspec.structs.replace(state, usd=fact.usage.cost_usd)

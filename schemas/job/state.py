@@ -397,7 +397,7 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     tally: Tally = Tally()
     ledger: Ledger = Ledger()
     usd: float = 0.0
-    """The cost that proposals have reported, for a pull request or a campaign. Failed rounds report none."""
+    """The cost that rounds have reported, for a pull request or a campaign. Stopped ones report none."""
     obstacles: Mapping[str, int] = {}
     """Causes that kept tests from running, with the number of runs."""
     prepare_runs: tuple[PrepareRun, ...] = ()

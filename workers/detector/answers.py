@@ -14,7 +14,7 @@ from codeconvoy.schemas.job_facts import (
     Queued,
     RoundAnswered,
 )
-from codeconvoy.schemas.proposals import NOT_QUEUED, Close, ProposalRecord, Proposed, WorkspaceOpened
+from codeconvoy.schemas.proposals import NOT_QUEUED, Close, ProposalRecord, Proposed, Void, WorkspaceOpened
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import MergeWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
@@ -107,6 +107,8 @@ def _round_answered(record: ProposalRecord, verdict: Verdict, offset: int) -> Ro
     if has_landed and isinstance(proposed, Proposed) and isinstance(proposed.result, Asked):
         # If the first answer was lost, a repetition without the question would make the task count as done.
         answered = msgspec.structs.replace(answered, result=proposed.result)
+    if isinstance(proposed, Void) and not verdict.is_repeat:
+        return msgspec.structs.replace(answered, usage=proposed.usage)
     if verdict.is_repeat or not isinstance(proposed, Proposed):
         return answered
     own = offset if proposed.dequeues == NOT_QUEUED else proposed.dequeues

@@ -35,6 +35,7 @@ from codeconvoy.schemas.errors import (
     Undecodable,
     Unencodable,
 )
+from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import (
@@ -271,7 +272,9 @@ class TaskHandler(Handler):
             if kind_of(task.work).continues_round and error.retryable and clock() < ends:
                 # A strategy is given up for what is in the conflict, not for an outage of its merger.
                 raise Unavailable(task.role, error.reason, "It is retried") from error
-            payload = failure(task, error.reason, error.retryable, isinstance(error, OverBudget))
+            payload = failure(
+                task, error.reason, error.retryable, isinstance(error, OverBudget), usage=error.usage
+            )
         except BadInput as bad:
             payload = failure(task, str(bad), refusal=Refusal.of(bad))
         except Unavailable as unavailable:
@@ -352,9 +355,12 @@ def failure(
     is_retryable: bool = False,
     is_over_budget: bool = False,
     refusal: Refusal | None = None,
+    usage: Usage | None = None,
 ) -> ProposalPayload:
     """Return the answer to a task that can't be done."""
     if kind_of(task.work).failure is Unmerged:
         assert task.merge is not None, "only a merge has a try that can fail"
         return Unmerged(merge=task.merge, reason=reason)
-    return Void(reason=reason, is_retryable=is_retryable, is_over_budget=is_over_budget, refusal=refusal)
+    return Void(
+        reason=reason, is_retryable=is_retryable, is_over_budget=is_over_budget, refusal=refusal, usage=usage
+    )

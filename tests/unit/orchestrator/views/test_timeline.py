@@ -5,9 +5,10 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.orchestrator.views.waiting import NO_WORKER_YET
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.events import Strategy, Usage
-from codeconvoy.schemas.job_facts import RoundAnswered
-from codeconvoy.schemas.job_spec import AcceptSpec, HumanSpec, TaskSpec
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded, RoundAnswered
+from codeconvoy.schemas.job_spec import AcceptSpec, Budget, HumanSpec, TaskSpec
 from codeconvoy.schemas.results import Reviewed, Worked
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork, MergeWork, ReviewWork
 from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, spec
@@ -91,6 +92,29 @@ def test_a_held_change_is_paid_for_once():
         ("in review", ""),
         ("merging", ""),
     ]
+
+
+def test_a_failed_round_has_its_cost():
+    world = JobWorld(spec(pipeline=EDITS_ONLY))
+    world.imports("a.py")
+    task, _ = world.one(EditWork)
+    world.say(answered(task, AnswerKind.VOID, 0.5))
+    assert histories(world, repeats=2)[task.task_id].usd == 0.5
+
+
+def test_with_a_ledger_the_costs_of_all_tasks_add_up_to_the_jobs():
+    world = JobWorld(spec(pipeline=EDITS_ONLY, budget=Budget(usd=20)))
+    world.imports("a.py", "b.py")
+    landing, failing = (world.one(EditWork, path)[0] for path in ("a.py", "b.py"))
+    for call, task in enumerate((landing, failing, failing)):
+        world.say(CallBegun(call_id=str(call), task_id=task.task_id, round=1, worst=Amounts(nano_usd=NANO)))
+    world.say(answered(landing, AnswerKind.LANDED, 0.25, changed=("a.py",)))
+    world.void(failing)
+    for call in "012":
+        world.say(CallEnded(call_id=call, spent=Amounts(nano_usd=NANO // 4)))
+    found = histories(world, repeats=2)
+    assert (found[landing.task_id].usd, found[failing.task_id].usd) == (0.25, 0.5)
+    assert world.state.ledger.spent.usd == 0.75
 
 
 def test_a_proposal_that_lands_over_another_is_paid_for_once():

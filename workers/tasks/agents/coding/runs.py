@@ -143,7 +143,7 @@ class AgentRuns:
             await stack.enter_async_context(servers.restarting())
             for name in variables.keys() & {"no_proxy", "NO_PROXY"}:  # services are on the loopback, too
                 variables[name] = ",".join((variables[name], *task.services))
-            yield AgentRun(
+            run = AgentRun(
                 program=program,
                 task=task,
                 sandbox=sandbox,
@@ -159,6 +159,11 @@ class AgentRuns:
                 refusals=Refusals(forwarding.failures),
                 folders=tools.folders,
             )
+            try:
+                yield run
+            except AgentError as error:
+                error.usage = run.usage
+                raise
 
     def _inbox(self) -> Inbox:
         jobs, task = self.tools.jobs, self.task

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.job_result import NAMED, JobChanges, JobDiff, diff_of, read_job_changes
 from codeconvoy.orchestrator.views.result_commit import result_commit
 from codeconvoy.orchestrator.views.titles import first_line, job_title
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import Base
@@ -60,6 +60,29 @@ class Applied:
     """Sentences about what is left out, what came along, and what to do next."""
 
 
+@dataclass(frozen=True, slots=True)
+class ApplyTarget:
+    """The working tree that `apply` changes by default, and its current branch."""
+
+    root: Path
+    branch: str
+    is_applied: bool
+
+
+def find_apply_target(found: JobChanges, cache: Path) -> ApplyTarget | None:
+    """Return the job's own working tree; None if it is not on this machine, or on no branch."""
+    if found.workspace is None:
+        return None
+    try:
+        target = _open_target(found.workspace.base, None, cache)
+        commit, _ = result_commit(found, open_base(found.workspace.base, cache))
+    except (BadInput, Unavailable):  # `convoy apply` reports the cause
+        return None
+    if not target.branch or commit not in target.repo:
+        return None
+    return ApplyTarget(target.root, target.branch, _lacking(target.repo, target.head, commit)[2])
+
+
 async def apply(
     fleet: Fleet, job: JobState, directory: Path | None = None, *, squash: bool = False
 ) -> Applied:
@@ -97,9 +120,7 @@ def _apply(
         target.fetch(source.repo.path, commit)
     if repo.merge_base(pygit2.Oid(hex=head), pygit2.Oid(hex=commit)) is None:
         raise BadInput("repository", "HEAD shares no history with the job", f"Switch to {base.ref} first")
-    since = _last_squashed(repo, head, commit)
-    new = list(walk(repo, commit, [head, *filter(None, [since])]))
-    tasks = [one.task for one in map(trailers.of_commit, new) if one is not None]
+    since, new, is_applied = _lacking(repo, head, commit)
     onto = target.branch or "the detached HEAD"
 
     def result(outcome: ApplyOutcome, summary: str, *more: str, conflicts: Sequence[str] = ()) -> Applied:
@@ -108,7 +129,7 @@ def _apply(
 
     if diff.is_undone and _holds_all(new, found):
         raise BadInput("job", f"{short} was undone", "Nothing of it is left to apply")
-    if not new or is_merged(repo, commit, head, tasks if len(tasks) == len(new) else ()):
+    if is_applied:
         return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
     notes = (*notes, *_other_jobs(new, found))
     title = trailers.one_line(job_title(found.jobs[0]), trailers.MAX_SUBJECT)
@@ -143,6 +164,14 @@ def _open_target(base: Base, directory: Path | None, cache: Path) -> MergeTarget
     if base.commit not in target.repo:
         raise BadInput("repository", f"{root} lacks {base.commit[:12]}, on which the job builds", remedy)
     return target
+
+
+def _lacking(repo: pygit2.Repository, head: str, commit: str) -> tuple[str | None, list[pygit2.Commit], bool]:
+    """Return the result's last squashed commit, its later ones, and whether `head` has their work already."""
+    since = _last_squashed(repo, head, commit)
+    new = list(walk(repo, commit, [head, *filter(None, [since])]))
+    tasks = [one.task for one in map(trailers.of_commit, new) if one is not None]
+    return since, new, not new or is_merged(repo, commit, head, tasks if len(tasks) == len(new) else ())
 
 
 def _last_squashed(repo: pygit2.Repository, head: str, commit: str) -> str | None:

@@ -4,11 +4,27 @@ from codeconvoy.orchestrator.actions.own_rounds import run_task
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.titles import describe_link
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS, last_lines
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import TASK_SECONDS, PullRequestSpec
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
 
 NOT_PUBLISHED = "not published"
+
+
+async def publish_work_of(fleet: Fleet, job: JobState, pull_request: PullRequestSpec | None) -> str:
+    """Publish the work of a job that has ended. Return where it is, or why it is not published.
+
+    Raises:
+        BadInput: the job is still running, or has changed nothing.
+        Unavailable: no git worker has answered in time.
+    """
+    if not job.ended or job.spec is None:
+        raise BadInput("job", f"{job.job_id} is {job.status}", "It is published when it ends")
+    if job.imported is None or not job.change:
+        raise BadInput("job", f"{job.job_id} has changed nothing", "`convoy jobs` lists the others")
+    return await publish(fleet, job.spec.workspace, job.change, pull_request)
 
 
 async def publish(

@@ -24,6 +24,8 @@ from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.tasks import Task
 
+MAX_QUOTED_CHARS = 300
+
 
 @dataclass(frozen=True, slots=True)
 class Told:
@@ -96,6 +98,20 @@ async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
         raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
     await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
     return job
+
+
+def about_line(text: str, path: str, number: int, line: str) -> str:
+    """Return a comment as a message that names its line. `line` is as in a diff, with its sign.
+
+    Raises:
+        BadInput: the comment is empty or too long.
+    """
+    check_text(text)
+    which = f"the removed line {number}" if line.startswith("-") else f"line {number}"
+    # The comment comes first: a message's first line may become the title of a commit.
+    return (
+        f"{text.rstrip()}\n\nThis is about {which} of `{path}`:\n\n    {line[1:].strip()[:MAX_QUOTED_CHARS]}"
+    )
 
 
 def _command_for(

@@ -67,6 +67,15 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
     raise BadInput("TASK", f"task {task_id} is {state.status}, and waits for no decision", remedy)
 
 
+def judged_author(job: JobState, state: TaskState) -> TaskState:
+    """Return the author whose work a task reviews or tests; any other task itself."""
+    if state.author:
+        return job.tasks[state.author]
+    unit = job.units.get(state.unit)
+    is_about_file = unit is not None and unit.authors and state.task.task_id not in unit.authors
+    return job.tasks[unit.authors[-1]] if unit is not None and is_about_file else state
+
+
 def votes_on(job: JobState, state: TaskState) -> tuple[Ballot, ...]:
     """Return all votes on an author's proposals, oldest first. For a voter: those it saw, and its own."""
     if (work := state.task.review) is not None:

@@ -5,18 +5,18 @@ A job, its retries and its follow-ups count as one piece of work while they shar
 
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.drafts import rescue_id
+from codeconvoy.orchestrator.views.history.history import writers_of
 from codeconvoy.orchestrator.views.lookup import latest_retry, latest_tasks, related_jobs
 from codeconvoy.schemas.excerpts import first_names
-from codeconvoy.schemas.job.state import JobState, Stage
+from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.proposals import Proposed
-from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.git.contents import read_contents
 from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
@@ -36,13 +36,16 @@ class JobChanges:
     """None if the job has not begun."""
     changes: Sequence[Change] = ()
     """All changes of the workspace."""
-    undoes: Mapping[int, str] = field(default_factory=dict)
-    """The job that each change of `convoy undo` takes back, by the change's number."""
 
     @property
     def latest(self) -> JobState:
         """The last of the jobs."""
         return self.jobs[-1]
+
+    @property
+    def undoes(self) -> Mapping[int, str]:
+        """The job that each change of `convoy undo` takes back, by the change's number."""
+        return {one.number: one.reverts for one in self.changes if one.reverts and not one.job_id}
 
     @property
     def own(self) -> list[Change]:
@@ -53,7 +56,7 @@ class JobChanges:
             change
             for change in self.changes
             if not change.commit  # a person's commit is taken in under the id of the job that finds it
-            and (self.undoes.get(change.number, change.job_id) in job_ids or change.task_id in rescued)
+            and ((change.job_id or change.reverts) in job_ids or change.task_id in rescued)
         ]
 
     @property
@@ -127,15 +130,7 @@ async def _read_changes(fleet: Fleet, job: JobState, jobs: Sequence[JobState]) -
         return JobChanges([job])
     family = [one for one in related_jobs(job, jobs) if one.spec and one.spec.workspace == name]
     await workspaces.snapshot(name, (), after=max(one.change for one in family))
-    view, changes = await workspaces.view(name), await workspaces.changes(name)
-    records, undoes = fleet.records(), {}
-    for change in changes:
-        if not change.job_id and not change.commit:
-            record = await records.proposal(name, change.offset)
-            match record and record.payload:
-                case Proposed(result=Worked(reverts=job_id)) if job_id:
-                    undoes[change.number] = job_id
-    return JobChanges(family, view, changes, undoes)
+    return JobChanges(family, await workspaces.view(name), await workspaces.changes(name))
 
 
 async def read_job_diff(fleet: Fleet, job: JobState, *, with_binary: bool = True) -> JobDiff:
@@ -162,6 +157,30 @@ async def diff_of(fleet: Fleet, found: JobChanges, *, with_binary: bool = True) 
         notes.append(f"The work of others in the same lines is included: {first_names(mixed, NAMED)}")
     patch = await asyncio.to_thread(_patch, changed, with_binary)
     return JobDiff(found.latest, patch, tuple(changed), was_undone and not changed, tuple(notes))
+
+
+async def writer_of(
+    fleet: Fleet, found: JobChanges, path: str, line: int
+) -> tuple[JobState, TaskState] | None:
+    """Return the author of a line in a job's diff, with its job.
+
+    For a line that none has written, or line 0, that is the last one that has changed the file.
+    """
+    authors = {
+        change.number: (job, state)
+        for change in found.own
+        for job in found.jobs
+        if any(file.path == path for file in change.files)
+        and (state := job.tasks.get(change.task_id)) is not None
+        and kind_of(state.task.work).takes_messages
+    }
+    if not authors or found.workspace is None:
+        return None
+    numbers = {change.number for change in found.own}
+    versions = (await _read_versions(fleet, found.workspace, [path], numbers))[path]
+    writers = await asyncio.to_thread(writers_of, [file.content or b"" for file in versions])
+    change = versions[writers[line - 1]].change if 0 < line <= len(writers) else 0
+    return authors.get(change) or authors[max(authors)]
 
 
 async def _read_versions(

@@ -129,7 +129,13 @@ def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
 
 def related_jobs(job: JobState, jobs: Sequence[JobState]) -> list[JobState]:
     """Return a job with all that it continues or that continue it, also indirectly, oldest first."""
-    by_id = {one.job_id: one for one in (*jobs, job) if one.refusal is None or one is job}
+    families = job_families([*(one for one in jobs if one.refusal is None), job])
+    return next(family for family in families if any(one is job for one in family))
+
+
+def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
+    """Group the jobs that continue each other, oldest first. The group of the latest job comes first."""
+    by_id = {one.job_id: one for one in jobs}
     owners = {task_id: job_id for job_id, one in by_id.items() for task_id in one.tasks}
     links: dict[str, set[str]] = {job_id: set() for job_id in by_id}
     for job_id, one in by_id.items():
@@ -141,12 +147,21 @@ def related_jobs(job: JobState, jobs: Sequence[JobState]) -> list[JobState]:
         for other in earlier & links.keys():
             links[job_id].add(other)
             links[other].add(job_id)
-    found, pending = {job.job_id}, [job.job_id]
-    while pending:
-        new = links[pending.pop()] - found
-        found |= new
-        pending += new
-    return sorted((by_id[job_id] for job_id in found), key=lambda one: (one.submitted_at, one.job_id))
+    families, left = [], set(by_id)
+    for first in sorted(by_id.values(), key=_age, reverse=True):
+        if first.job_id in left:
+            found, pending = {first.job_id}, [first.job_id]
+            while pending:
+                new = links[pending.pop()] - found
+                found |= new
+                pending += new
+            left -= found
+            families.append(sorted((by_id[job_id] for job_id in found), key=_age))
+    return families
+
+
+def _age(job: JobState) -> tuple[int, str]:
+    return job.submitted_at, job.job_id
 
 
 def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:

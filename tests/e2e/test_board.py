@@ -7,7 +7,7 @@ import threading
 from collections import defaultdict
 from dataclasses import dataclass, replace
 from pathlib import Path
-from urllib.parse import parse_qsl, urlencode
+from urllib.parse import parse_qsl, urlencode, urljoin
 
 import pytest
 from playwright.sync_api import expect
@@ -20,7 +20,7 @@ from tests.support.browser import at_terminal, chromium, inspect, opened, printe
 from tests.support.coding_agents import installed_agents
 from tests.support.command_line import Command
 from tests.support.fleets import CORE, JOB_SECONDS, Fleet, unique_prefix, until
-from tests.support.git_repos import repository
+from tests.support.git_repos import git, repository
 from tests.support.llm_server import ModelServer
 from tests.support.services import erase_prefix
 
@@ -35,6 +35,7 @@ model = "gpt-5.4"
 options = {{ argv = ["{agents}/codex"], base_url = "{url}/v1", price_in = 3, price_out = 15 }}
 """
 DEFAULTS = b'agent = "claude-code"\ncheck = "echo checking; ! grep -rs BROKEN notes.txt"\nbudget = 50\n'
+CALL_USD = 0.015
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
@@ -46,9 +47,11 @@ class ScriptedModel:
 
     def __init__(self):
         self.held, self.released = set(), defaultdict(threading.Event)
+        self.calls = []
 
     def __call__(self, asked):
         script = prompts_in(asked)
+        self.calls.append(script)
         if "convoy-vote.json" in script:
             comments = ["Use spaces"] * ("Your role is codex" in script)
             vote = json.dumps({"approved": not comments, "comments": comments})
@@ -152,6 +155,9 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     page.get_by_role("link", name="New job").click()
     expect(page.get_by_label("Budget in dollars")).to_have_value("50")
     expect(page.get_by_role("group", name="Agents").get_by_label("claude-code")).to_be_checked()
+    expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(2)
+    page.get_by_text("can't run now").click()
+    expect(page.locator(".unable")).to_contain_text("convoy worker aider")
     inspect(page, "new-job")
 
     page.get_by_label("Goals").fill(" \n---\n")
@@ -184,7 +190,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     world.model.released["sum"].set()
     expect(page.locator("#heading")).to_contain_text("landed")
     expect(page.locator(".added").filter(has_text=f"a + b  # {MARKUP}")).to_have_count(1)
-    expect(page.locator("pre.output").first).to_contain_text("checking")
+    expect(page.locator("#checks details[open]")).to_contain_text(re.compile("passed.*checking", re.DOTALL))
     assert KEY[:10] not in page.content() and page.locator("main img").count() == 0
     inspect(page, "task-landed")
 
@@ -244,21 +250,34 @@ def test_a_split_vote_is_rejected_and_then_approved(page, place):
     accept = {"reviewers": ["claude-code", "codex"], "arbiter": "human"}
     job_id = place.fleet.submit(place.job(task("Add a style", "RUN echo tabs >> style"), accept=accept))
     expect(page.locator("#needs")).to_contain_text("Use spaces")
-    page.get_by_label("Your reason").fill("Name the width:\nRUN echo four >> style")
     inspect(page, "overview-vote")
+    page.get_by_role("link", name="Review and decide").click()
+    page.get_by_label("Your reason").fill("Name the width:\nRUN echo four >> style")
+    page.get_by_role("link", name="Comment on line 1").click()
+    expect(page.get_by_label("Your comment")).to_be_focused()
+    page.get_by_role("link", name="Close").click()
+    expect(page.get_by_label("Your comment")).to_have_count(0)
     rejected = click(page, "Reject")
 
     page.goto(f"/jobs/{job_id}")
     expect(lane(page, "Add a style").locator(".mark.is-sent-back")).to_have_count(1)
     page.locator("#needs").get_by_role("link", name="Add a style").click()
-    expect(page.locator(".added")).to_have_count(2)
+    expect(page.locator("#needs .added")).to_have_count(2)
+    expect(page.locator("#needs")).to_contain_text("on version 2")
     assert repeat(page, rejected)[0] == 400  # it was about the first version
     inspect(page, "task-vote")
     click(page, "Approve")
     assert files_of(place, job_id)["style"] == b"tabs\nfour\n"
-    expect(page.locator("#reviews")).to_contain_text("Name the width")
+    expect(page.locator("#reviews details[open] summary")).to_contain_text("Version 2 approved")
+    expect(page.locator("#reviews details:not([open])")).to_contain_text(
+        re.compile(r"Version 1\s+rejected.*Name the width", re.DOTALL)
+    )
+    inspect(page, "task-reviewed")
     page.goto(f"/jobs/{job_id}")
     expect(lane(page, "Add a style").locator("rect.is-in-review")).to_have_count(2)
+    expect(page.locator(".lane.helper")).to_have_count(0)
+    page.get_by_role("link", name="6 reviews").click()
+    expect(page.locator(".lane.helper")).to_have_count(6)
     inspect(page, "job-reviewed")
 
 
@@ -342,6 +361,72 @@ def test_the_draft_of_a_failed_task_is_rescued(page, place):
     assert repeat(page, rescued)[1]["url"].endswith("/changes/1")
     page.goto("/")
     expect(page.locator("#needs")).not_to_contain_text("Add a guide")
+
+
+def test_a_result_is_read_commented_on_applied_and_undone(world, page, place):
+    reply = r"SAY Fixed **`add`**, see [the docs](https://example.org/a). ![chart](https://example.org/c.png)"
+    fix = task("Fix the sum", "RUN sed -i 's/a - b/a + b/' calc.py", reply)
+    logo = task("Add a logo", r"RUN printf '\0\1' > logo.png; seq 900 > sizes.txt; git rm -q old.txt")
+    broken = task("Break the notes", "RUN echo BROKEN >> notes.txt")
+    check = "! grep BROKEN notes.txt"
+    spec = place.job(fix, logo, broken, check=check, max_rounds=1)
+    calls_before = len(world.model.calls)
+    job = place.fleet.ended(place.fleet.submit(spec))
+    repo = Path(spec["repository"])
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    page.goto(f"/jobs/{job.job_id}")
+    expect(page.locator("#result")).to_contain_text("4 files changed")
+    costs = [float(text[1:]) for text in page.locator(".cost").all_inner_texts() if text]
+    assert len(costs) == 3 and sum(costs) == pytest.approx(CALL_USD * (len(world.model.calls) - calls_before))
+    expect(page.locator("#diff mark")).to_have_text(["-", "+"])
+    expect(page.locator("#diff")).to_contain_text(re.compile("not text.*901 folded lines", re.DOTALL))
+    page.get_by_role("link", name="Comment on line 5").click()
+    expect(page.locator("#comment")).to_contain_text("To claude-code: Fix the sum")
+    page.get_by_label("Your comment").fill("RUN echo '# sums' >> calc.py")
+    inspect(page, "job-result")
+    click(page, "Send comment")
+    follow_up = place.fleet.ended(shown_job(page, job.job_id))
+    (told,) = (one.task for one in follow_up.tasks.values() if one.task.messages)
+    assert told.messages[-1].text.endswith("about line 5 of `calc.py`:\n\n    return a + b")
+    expect(page.locator("#family a")).to_have_count(2)
+    expect(page.locator("#diff")).to_contain_text(re.compile("# sums.*logo.png", re.DOTALL))
+
+    page.goto(f"/jobs/{job.job_id}")
+    lane(page, "Fix the sum").get_by_role("link").click()
+    expect(page.locator("#entries .agent strong code")).to_have_text("add")
+    assert page.locator("main img").count() == 0
+    inspect(page, "task-markdown")
+
+    page.goto(f"/jobs/{job.job_id}")
+    (repo / "calc.py").write_text("mine\n")
+    assert click(page, "Apply to main").response().status == 400
+    assert (repo / "calc.py").read_text() == "mine\n"
+    git(repo, "checkout", "calc.py")
+    applied = click(page, "Apply to main")
+    expect(page.locator("#result")).to_contain_text("Applied to main")
+    assert (repo / "calc.py").read_text().endswith("# sums\n") and not git(repo, "status", "-s")
+    assert "not on the branch" in repeat(page, applied, branch="other")[1]["message"]
+    click(page, "Open pull request")
+    expect(page.get_by_role("status")).to_contain_text("no remote")
+
+    page.goto(f"/jobs/{follow_up.job_id}")
+    click(page, "Undo")
+    expect(page.locator("#heading .badge")).to_have_text("undone")
+    assert place.files(job.published.branch)["calc.py"] == FILES["calc.py"].replace(b"a - b", b"a + b")
+    inspect(page, "job-undone")
+    page.goto("/")
+    expect(page.locator(f"#job-{job.job_id} + .successor")).to_contain_text(re.compile(r"undone\s+Follow-up"))
+    inspect(page, "overview-family")
+
+    shared = printed_link(place.fleet.begin("board", "--allowed-host", "convoy.example"))
+    page.goto(shared)
+    page.goto(urljoin(shared, f"/jobs/{job.job_id}"))
+    expect(page.locator("#result .command")).to_have_text(f"convoy apply {job.job_id[:8]}")
+    refused = page.request.post(
+        f"{page.url}/apply", form={"branch": "main"}, headers={"Origin": shared.partition("/?")[0]}
+    )
+    assert refused.status == 400 and "it is shared" in refused.text()
 
 
 def test_a_read_only_board_shows_a_job_and_has_no_forms(world, browser, place):

@@ -108,6 +108,7 @@ def inspect(page: Page, name: str) -> None:
     ):
         page.emulate_media(color_scheme=scheme)
         page.set_viewport_size(size)
+        page.evaluate("scrollTo(0, 0)")  # or the sticky header covers the middle of the picture
         page.screenshot(path=SCREENSHOTS / f"{name}-{look}.png", full_page=True, caret="initial")
         assert page.evaluate("document.documentElement.scrollWidth") <= size["width"], f"{name} is too wide"
         found = page.evaluate("axe.run({resultTypes: ['violations'], preload: false})")["violations"]

@@ -7,25 +7,30 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.apply import ApplyOutcome, apply, find_apply_target
 from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.actions.rescue import rescue
 from codeconvoy.orchestrator.actions.resolve import resolve
 from codeconvoy.orchestrator.actions.retry import retry
 from codeconvoy.orchestrator.actions.submit import preview, submit
-from codeconvoy.orchestrator.actions.tell import tell
+from codeconvoy.orchestrator.actions.tell import about_line, tell
+from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.actions.vote import cast_vote
 from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find_conflict, version_of
 from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form
 from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_url, task_url
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.conflict_sides import Side
+from codeconvoy.orchestrator.views.job_result import read_job_changes
 from codeconvoy.orchestrator.views.lookup import latest_retry
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +41,8 @@ class ActionResult:
     url: str
     leaves_page: bool = False
     """The browser goes to that page. Otherwise the page with the form shows the result, too."""
+    is_warning: bool = False
+    """A part of the action has failed, or the user has to finish it."""
 
 
 Action = Callable[[Visit, Form], Awaitable[ActionResult]]
@@ -69,10 +76,47 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
     return await _start(visit, spec, "A new job continues the unfinished tasks.")
 
 
+async def apply_job(visit: Visit, form: Form) -> ActionResult:
+    """Merge a job's result into the current branch of its repository, as `convoy apply` does."""
+    job, fleet = await visit.job(), visit.fleet
+    remedy = f"Run `convoy apply {job.job_id[:SHORT_ID]}` in your clone"
+    if not visit.options.is_personal:
+        raise BadInput("board", "it is shared, so it changes no working tree", remedy)
+    target = await asyncio.to_thread(find_apply_target, await read_job_changes(fleet, job), fleet.cache)
+    if target is None or target.branch != form.text("branch"):
+        raise BadInput("repository", f"it is not on the branch {form.text('branch')!r}", remedy)
+    applied = await apply(fleet, job, target.root, squash=form.has("squash"))
+    message = "\n".join(f"{line}." for line in (applied.summary, *applied.notes))
+    has_conflicts = applied.outcome is ApplyOutcome.CONFLICTS
+    return ActionResult(message, job_url(job.job_id), is_warning=has_conflicts)
+
+
+async def open_pull_request(visit: Visit, form: Form) -> ActionResult:
+    """Push a job's branch and open or update its pull request, as `convoy publish --pr` does."""
+    job = (await read_job_changes(visit.fleet, await visit.job())).latest
+    wanted = job.spec.pull_request if job.spec else None
+    published = await publish_work_of(visit.fleet, job, wanted or PullRequestSpec())
+    return _published("", published, job.job_id)
+
+
+async def undo_job(visit: Visit, form: Form) -> ActionResult:
+    """Take a job's changes back, as `convoy undo` does."""
+    job = await visit.job()
+    undone = await undo(visit.fleet, job, ())
+    return _published(f"Change {undone.change}: {undone.summary}.\n", undone.published, job.job_id)
+
+
+def _published(before: str, published: str, job_id: str) -> ActionResult:
+    message = f"{before}{published[:1].upper()}{published[1:]}"
+    return ActionResult(message, job_url(job_id), is_warning=published.startswith(NOT_PUBLISHED))
+
+
 async def send_message(visit: Visit, form: Form) -> ActionResult:
-    """Send a message or an answer to an agent, as `convoy tell` and `convoy answer` do."""
+    """Send a message, an answer or a comment on a line, as `convoy tell` and `convoy answer` do."""
     _, shown = await visit.task()
     text, seen, question = form.text("text"), form.number("seen"), form.number("question")
+    if form.has("path"):
+        text = about_line(text, form.text("path"), form.number("number"), form.text("line"))
     told = await tell(
         visit.fleet, shown.task.task_id, text, is_answer=bool(question), seen=seen, question=question
     )

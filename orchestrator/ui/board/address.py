@@ -48,6 +48,11 @@ class BoardOptions:
     provide_workers: Callable[[JobSpec], None]
     """Called in a thread before a job is submitted. It raises if the fleet would not finish the job."""
 
+    @property
+    def is_personal(self) -> bool:
+        """Whether only this machine reaches the board, so that its visitor is the user who runs it."""
+        return all(host in (LOOPBACK, "localhost", "::1") for host in self.hosts)
+
 
 @contextmanager
 def listening(

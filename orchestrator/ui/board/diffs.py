@@ -1,11 +1,23 @@
-"""Splits a diff into files and numbered lines, and folds what is too long for one page."""
+"""Splits a diff into files and numbered lines, highlights them, and folds what is too long for one page."""
 
 import codecs
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import groupby
 
-from codeconvoy.orchestrator.ui.board.text import redacted_lines
+from markupsafe import Markup
+
+from codeconvoy.orchestrator.ui.board.highlighting import (
+    Ranges,
+    Tokens,
+    as_html,
+    changed_words,
+    language_of,
+    lex,
+)
+from codeconvoy.orchestrator.ui.board.text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.visit import Paged
 from codeconvoy.workers.redact import Redact
 
@@ -41,6 +53,13 @@ class DiffRow:
     text: str
     old: int | None = None
     new: int | None = None
+    html: Markup = Markup()  # noqa: RUF009 - it is immutable
+    """The highlighted text, without its sign."""
+
+    @property
+    def key(self) -> str:
+        """Identifies the line in its file's diff."""
+        return f"{self.old or 0}-{self.new or 0}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,11 +95,12 @@ def fold_diffs(files: Sequence[FileDiff], redact: Redact, opened: str = "", page
     for file in files:
         if file.path == opened:
             paged = Paged.of(file.lines, MAX_PAGE_LINES, page)
-            rows = list(_rows(redacted_lines(file.hunks, redact)[: paged.end]))
-            shown.append(ShownDiff(file, rows[paged.first :], paged))
+            rows = list(_rows(redacted_lines(file.hunks, redact)[: paged.end]))[paged.first :]
+            shown.append(ShownDiff(file, _highlighted(file.path, tuple(rows)), paged))
         elif file.lines <= min(lines, MAX_FILE_LINES) and len(file.hunks) <= chars:
             lines, chars = lines - file.lines, chars - len(file.hunks)
-            shown.append(ShownDiff(file, list(_rows(redacted_lines(file.hunks, redact)))))
+            rows = list(_rows(redacted_lines(file.hunks, redact)))
+            shown.append(ShownDiff(file, _highlighted(file.path, tuple(rows))))
         else:
             shown.append(ShownDiff(file, None))
     return shown
@@ -95,6 +115,32 @@ def _rows(lines: Iterable[str]) -> Iterator[DiffRow]:
         in_old, in_new = kind in ("same", "removed"), kind in ("same", "added")
         yield DiffRow(kind, line, old if in_old else None, new if in_new else None)
         old, new = old + in_old, new + in_new
+
+
+@lru_cache(256)  # a live page is rendered again every second
+def _highlighted(path: str, rows: tuple[DiffRow, ...]) -> Sequence[DiffRow]:
+    found: list[DiffRow] = []
+    # The note about a missing final newline stands between the two versions of a line.
+    for is_header, group in groupby(rows, key=lambda row: row.text.startswith("@")):
+        hunk = list(group)
+        found += hunk if is_header else _highlighted_hunk(hunk, language_of(path))
+    return found
+
+
+def _highlighted_hunk(rows: Sequence[DiffRow], language: str) -> Iterator[DiffRow]:
+    texts = [spelled_out(row.text[1:]) for row in rows]
+    tokens: dict[int, Tokens] = {}
+    for kind in ("removed", "added"):  # each version is lexed as a whole, for strings of several lines
+        side = [index for index, row in enumerate(rows) if row.kind in ("same", kind)]
+        tokens |= zip(side, lex([texts[index] for index in side], language), strict=True)
+    changed: dict[int, Ranges] = {}
+    for _, group in groupby(range(len(rows)), key=lambda index: rows[index].kind == "same"):
+        block = list(group)
+        old, new = ([index for index in block if rows[index].kind == kind] for kind in ("removed", "added"))
+        in_old, in_new = changed_words([texts[index] for index in old], [texts[index] for index in new])
+        changed |= zip((*old, *new), (*in_old, *in_new), strict=True)
+    for index, row in enumerate(rows):
+        yield replace(row, html=as_html(tokens[index], changed.get(index, ()))) if index in tokens else row
 
 
 def _path_in(head: str) -> str:

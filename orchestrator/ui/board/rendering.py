@@ -10,6 +10,7 @@ from markupsafe import Markup
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.board import text, urls
+from codeconvoy.orchestrator.ui.board.markdown import render_markdown
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.cost import budget_line, cost_of
@@ -42,15 +43,20 @@ class Renderer:
         )
         helpers = (
             *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
-            *(text.ago, text.short_duration, text.terminal_text),
+            *(text.ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_line, cost_of, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
+        self._templates.globals["markdown"] = self._markdown
         self._templates.globals["can_act"] = not is_read_only
         # The largest page would otherwise spend a quarter of its first load on this.
         for name in ("parts", "actions", "needs", "timeline", "job"):
             self._templates.get_template(f"{name}.html")
+
+    def _markdown(self, source: str) -> Markup:
+        html = render_markdown(text.displayed(text.terminal_text(source), self.redact))
+        return Markup('<div class="prose">{}</div>').format(html)
 
     def content(self, view: PageView) -> str:
         """Render the part of a page that changes."""

@@ -26,6 +26,7 @@ from codeconvoy.orchestrator.ui.board.live import LivePage, Rendered, describe
 from codeconvoy.orchestrator.ui.board.pages import change, conflict, file, job, new_job, overview, task
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.text import displayed
+from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
@@ -44,6 +45,9 @@ ACTIONS: Mapping[str, Action] = {
     "/new": actions.start_job,
     "/jobs/{job}/cancel": actions.cancel_job,
     "/jobs/{job}/retry": actions.retry_job,
+    "/jobs/{job}/apply": actions.apply_job,
+    "/jobs/{job}/pull-request": actions.open_pull_request,
+    "/jobs/{job}/undo": actions.undo_job,
     "/jobs/{job}/tasks/{task}/message": actions.send_message,
     "/jobs/{job}/tasks/{task}/vote": actions.vote,
     "/jobs/{job}/tasks/{task}/rescue": actions.rescue_draft,
@@ -111,7 +115,8 @@ class _Board:
             async with self.access.session() as session, scoped(session.fleet) as fleet:
                 self._renderer.redact = fleet.redact
                 given = {**request.query, **request.match_info}
-                yield Visit(self._options, session, fleet, await session.offsets(), given)
+                query = Query(dict(request.query))
+                yield Visit(self._options, session, fleet, await session.offsets(), given, query)
         except ConvoyError:
             raise
         except Exception as error:
@@ -157,7 +162,8 @@ class _Board:
         if not wants_json:
             return web.Response(status=303, headers={"Location": done.url})
         message = displayed(done.message, self._renderer.redact)
-        return web.json_response({"message": message, "url": done.url if done.leaves_page else ""})
+        url = done.url if done.leaves_page else ""
+        return web.json_response({"message": message, "url": url, "is_warning": done.is_warning})
 
 
 def _error_view(error: ConvoyError) -> PageView:

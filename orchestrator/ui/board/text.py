@@ -14,7 +14,12 @@ _INVISIBLE = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\
 
 def displayed(text: str, redact: Redact) -> str:
     """Return a text without secrets, and with its invisible characters spelled out."""
-    return _INVISIBLE.sub(lambda found: ascii(found[0])[1:-1], redact(text))
+    return spelled_out(redact(text))
+
+
+def spelled_out(text: str) -> str:
+    """Return a text with escapes in place of its invisible characters."""
+    return _INVISIBLE.sub(lambda found: ascii(found[0])[1:-1], text)
 
 
 def redacted_lines(text: str, redact: Redact) -> list[str]:
@@ -46,6 +51,11 @@ def short_duration(seconds: float) -> str:
     return (
         f"{seconds:.0f} s" if 1 <= seconds < 59.5 else duration(round(seconds) if seconds >= 1 else seconds)
     )
+
+
+def money(usd: float, smallest: float) -> str:
+    """Format an amount in a column, with as many decimals as the column's smallest amount needs."""
+    return f"${usd:,.{2 if smallest >= 0.1 else 3 if smallest >= 0.001 else 5}f}"
 
 
 def _cut(line: str) -> str:

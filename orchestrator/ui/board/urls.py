@@ -1,8 +1,22 @@
 """The URLs of the board's views."""
 
-from urllib.parse import quote
+from collections.abc import Mapping
+from dataclasses import dataclass
+from urllib.parse import quote, urlencode
 
 from codeconvoy.schemas.tasks import Task
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    """The query of a page's URL, which holds what is opened and which part of a list is shown."""
+
+    values: Mapping[str, str]
+
+    def url(self, **changed: object) -> str:
+        """Return the URL of the same page with other values. An empty one is left out."""
+        values = {name: value for name, value in {**self.values, **changed}.items() if value != ""}
+        return f"?{urlencode(values, errors='replace')}"
 
 
 def job_url(job_id: str) -> str:

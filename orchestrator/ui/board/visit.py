@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.address import BoardOptions
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
+from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskState
 
@@ -43,6 +44,7 @@ class Visit:
     offsets: ProjectionOffsets
     given: Mapping[str, str]
     """The variables of the URL's path and query."""
+    query: Query
 
     def number(self, name: str, default: int = 0) -> int:
         """Return a whole number from the URL.

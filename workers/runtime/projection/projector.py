@@ -12,6 +12,7 @@ from typing_extensions import override
 
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed, StoredResult
+from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.schemas.workspace.landing import Verdict, fold
 from codeconvoy.schemas.workspace.state import File, Workspace
@@ -154,6 +155,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
         message=proposed.message,
         stamp=proposed.stamp,
         reviewed_by=approval.approvers if approval else (),
+        reverts=proposed.result.reverts if isinstance(proposed.result, Worked) else "",
     )
 
 

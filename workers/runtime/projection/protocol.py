@@ -80,6 +80,8 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The snapshot that its author's work began with."""
     weakened: tuple[CheckFinding, ...] = ()
     """How the change weakens tests or the check."""
+    reverts: str = ""
+    """The job whose changes it takes back."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,8 @@
 
 from collections.abc import Sequence
 
-from codeconvoy.orchestrator.ui.board.diffs import FileDiff, ShownDiff, fold_diffs, split_diff
+from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
+from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.orchestrator.views.history.changes import diff_of_change
 from codeconvoy.schemas.events import Usage
@@ -23,13 +24,15 @@ async def show(visit: Visit) -> PageView:
         return record.payload.usage if record is not None and isinstance(record.payload, Proposed) else None
 
     job = await fleet.jobs().job(change.job_id) if change.job_id else None
+    state = job.tasks.get(change.task_id) if job else None
     values = {
         "workspace": workspace,
         "change": change,
         "job": job,
-        "state": job.tasks.get(change.task_id) if job else None,
+        "state": state,
+        "recipient": recipient_of(job, state) if job and state else None,
         "usage": await visit.from_log(("usage", workspace, number), change.offset, read_usage),
-        "files": shown_diffs(visit, await read_diff(visit, workspace, change)),
+        "diff": diff_section(visit, "change", await read_diff(visit, workspace, change)),
     }
     return PageView("change.html", f"Change {number}", values, follows_logs=False)
 
@@ -41,8 +44,3 @@ async def read_diff(visit: Visit, workspace: str, change: Change) -> Sequence[Fi
         return split_diff(await diff_of_change(visit.fleet.files(), workspace, change))
 
     return await visit.from_log(("diff", workspace, change.number), change.offset, read)
-
-
-def shown_diffs(visit: Visit, files: Sequence[FileDiff]) -> Sequence[ShownDiff]:
-    """Fold a diff, except for the file that the URL opens."""
-    return fold_diffs(files, visit.fleet.redact, visit.given.get("file", ""), visit.number("part", 1))

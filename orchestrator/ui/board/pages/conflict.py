@@ -1,14 +1,13 @@
 """The page of a conflict: both sides with their purposes, and an editor for the result."""
 
 import asyncio
-from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.ui.board.diffs import ShownDiff, file_diff
+from codeconvoy.orchestrator.ui.board.diffs import file_diff
 from codeconvoy.orchestrator.ui.board.forms import Form
-from codeconvoy.orchestrator.ui.board.pages.change import shown_diffs
+from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, diff_section
 from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.orchestrator.views.conflict_sides import (
@@ -36,7 +35,7 @@ class ShownClash:
 
     clash: Clash
     deleted_by: Side | None
-    sides: dict[Side, Sequence[ShownDiff]]
+    sides: dict[Side, DiffSection]
     text: str
     """Both sides between git's markers."""
     obstacle: str
@@ -106,7 +105,7 @@ def edited_content(opened: LoadedConflict, form: Form, redact: Redact, clash: Cl
 
 def _shown(visit: Visit, opened: LoadedConflict, clash: Clash) -> ShownClash:
     sides = {
-        side: shown_diffs(visit, [file_diff(clash.path, "".join(f"{line}\n" for line in lines))])
+        side: diff_section(visit, side, [file_diff(clash.path, "".join(f"{line}\n" for line in lines))])
         for side, lines in side_diffs(clash, CONTEXT_LINES)
     }
     obstacle = _obstacle(clash, visit.fleet.redact)

@@ -1,11 +1,14 @@
 """The page of a file: each line with the change that wrote it, as `convoy why` finds it."""
 
 from collections.abc import Sequence
-from functools import partial
+from functools import lru_cache, partial
 from itertools import groupby
 
+from markupsafe import Markup
+
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.ui.board.text import redacted_lines
+from codeconvoy.orchestrator.ui.board.highlighting import as_html, language_of, lex
+from codeconvoy.orchestrator.ui.board.text import redacted_lines, spelled_out
 from codeconvoy.orchestrator.ui.board.visit import NotFound, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.history.history import (
     causes_of,
@@ -51,15 +54,21 @@ async def show(visit: Visit) -> PageView:
         "workspace": workspace,
         "path": path,
         "last": last,
-        "at": visit.given.get("at", ""),
         "is_deleted": versions[-1].entry is None,
         "blocks": [(change, list(block)) for change, block in groupby(shown, key=lambda line: line[1])],
         "changes": {change.number: change for change in changes},
         "paged": paged,
+        "query": visit.query,
+        "html": dict(zip((line for line, _, _ in shown), _highlighted(path, tuple(shown)), strict=True)),
         "chosen": chosen,
         "causes": causes,
     }
     return PageView("file.html", path, values)
+
+
+@lru_cache(8)
+def _highlighted(path: str, lines: tuple[tuple[int, int, str], ...]) -> Sequence[Markup]:
+    return [as_html(tokens) for tokens in lex([spelled_out(text) for _, _, text in lines], language_of(path))]
 
 
 async def _read_lines(

@@ -1,31 +1,31 @@
-"""The page of a job: its timeline, its line of changes, and the files that several agents touch."""
+"""The page of a job: its result, timeline and changes, and the files that several agents touch."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.ui.board.pages.lanes import read_lane, read_view
+from codeconvoy.orchestrator.ui.board.pages.lanes import Lane, lanes_of, read_lanes, read_view
+from codeconvoy.orchestrator.ui.board.pages.result import read_result
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
 from codeconvoy.schemas.budget import used_share
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.preflight import is_preflight
-from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.results import Checked, Planned
+from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.runtime.projection.protocol import Change
 
 LANES_PER_PAGE, CHANGES_PER_PAGE, MAX_SHARED_FILES = 100, 25, 25
-FILTERS: Mapping[str, Callable[[TaskState], bool]] = {
-    "all": lambda state: True,
-    "open": lambda state: state.status.is_open,
-    "failed": lambda state: state.status is TaskStatus.FAILED,
+FILTERS: Mapping[str, Callable[[Lane], bool]] = {
+    "all": lambda lane: True,
+    "open": lambda lane: lane.is_open,
+    "failed": lambda lane: lane.status == TaskStatus.FAILED,
 }
 _TICK_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 21_600, 43_200, 86_400)
 _MAX_TICKS = 5
@@ -60,13 +60,14 @@ async def show(visit: Visit) -> PageView:
         raise BadInput("tasks", f"it can't be {chosen!r}", f"Give one of: {', '.join(FILTERS)}")
     view, changes = await read_view(visit, job), await _read_changes(visit, job)
     gate = view.observed.gate
-    continued = continuations(await visit.jobs()) if job.ended else {}
-    states = sorted(filter(_has_lane, job.tasks.values()), key=lambda state: _place_of(job, state))
-    listed = list(filter(FILTERS[chosen], states))
+    jobs = await visit.jobs()
+    continued = continuations(jobs) if job.ended else {}
+    folded = lanes_of(view, LANES_PER_PAGE)
+    listed = list(filter(FILTERS[chosen], folded))
     paged = Paged.of(len(listed), LANES_PER_PAGE, visit.number("page", 1))
     change_page = Paged.of(len(changes), CHANGES_PER_PAGE, visit.number("changes", 1))
     green, landed_at = _last_green(job, gate), _landing_times(view, changes)
-    lanes = [await read_lane(visit, view, state) for state in listed[paged.first : paged.end]]
+    lanes = await read_lanes(visit, view, listed[paged.first : paged.end])
     axis = TimeAxis(job.submitted_at, job.updated_at if job.ended else max(job.updated_at, fleet.now()))
     values = {
         "job": job,
@@ -78,11 +79,16 @@ async def show(visit: Visit) -> PageView:
         "gate": gate,
         "axis": axis,
         "lanes": lanes,
-        "dependencies": _dependencies(lanes),
+        "dependencies": _dependencies([lane.task for lane in lanes]),
+        "usd": sum(lane.usd for lane in folded),
+        "smallest": min((lane.usd for lane in lanes if lane.usd), default=1.0),
+        "query": visit.query,
+        "family": related_jobs(job, jobs),
+        "result": await read_result(visit, job),
         "is_complete": view.has_whole_history,
         "paged": paged,
         "chosen": chosen,
-        "counts": {name: sum(map(test, states)) for name, test in FILTERS.items()},
+        "counts": {name: sum(map(test, folded)) for name, test in FILTERS.items()},
         "changes": changes[::-1][change_page.first : change_page.end],
         "change_page": change_page,
         "landed": list(landed_at),
@@ -106,20 +112,6 @@ async def _read_changes(visit: Visit, job: JobState) -> Sequence[Change]:
         return changes
     rescued = {rescue_id(state.task) for state in job.tasks.values() if state.status is not TaskStatus.DONE}
     return [change for change in changes if change.number <= job.change or change.task_id in rescued]
-
-
-def _has_lane(state: TaskState) -> bool:
-    """Reading and publishing the repository is shown only if it is in trouble."""
-    return state.task.role != GIT_ROLE or bool(state.troubles) or state.status is TaskStatus.FAILED
-
-
-def _place_of(job: JobState, state: TaskState) -> tuple[int, int]:
-    """Sort the tasks of a unit together, between the job's own first and last tasks."""
-    if (unit := job.units.get(state.unit)) is not None:
-        return unit.number, state.number
-    work = state.task.work
-    is_first = kind_of(work).result is Planned or is_preflight(work)
-    return -1 if is_first else len(job.units), state.number
 
 
 def _dependencies(lanes: Sequence[TaskView]) -> list[tuple[int | None, int, int]]:

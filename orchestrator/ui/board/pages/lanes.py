@@ -1,14 +1,94 @@
 """Reads the views of a job and its tasks with their history, for the lanes of a timeline."""
 
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.orchestrator.views.timeline import Timeline
+from codeconvoy.orchestrator.views.versions import version_seen
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job.preflight import is_preflight
+from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.results import Planned
 from codeconvoy.schemas.tasks import Task
+
+_URGENCY = {state: place for place, state in enumerate(GoalState)}
+
+
+@dataclass(frozen=True, slots=True)
+class Lane:
+    """A row of the timeline: a task, and the reviews and tests of its work, which are folded under it."""
+
+    task: TaskView
+    goal: GoalView | None = None
+    """The goal that the row stands for; None for other tasks, and if a goal has several authors."""
+    helpers: Sequence[TaskView] = ()
+    is_unfolded: bool = False
+    is_helper: bool = False
+    version: int = 0
+    """The version of the author's edits that a helper has seen."""
+
+    @property
+    def usd(self) -> float:
+        """The cost of its task, and of the helpers that have no rows."""
+        return self.task.usd + (0 if self.is_unfolded else sum(one.usd for one in self.helpers))
+
+    @property
+    def status(self) -> str:
+        """The state of its goal, or else of its task."""
+        return self.goal.state if self.goal else self.task.status
+
+    @property
+    def detail(self) -> str:
+        """The reason for `status`, which is not repeated."""
+        return self.goal.reason.removeprefix(self.status).lstrip(",: ") if self.goal else self.task.detail
+
+    @property
+    def is_open(self) -> bool:
+        """Whether work is still to come."""
+        return self.goal.state.is_open if self.goal else self.task.state.status.is_open
+
+
+def lanes_of(view: JobView, page_size: int) -> list[Lane]:
+    """Return a folded lane for each author, between the job's own first and last tasks.
+
+    If they need several pages, the most urgent goals come first.
+    """
+    goals = goals_of(view)
+    if len(goals) > page_size:
+        goals.sort(key=lambda goal: _URGENCY[goal.state])
+    of_goals = [
+        Lane(
+            author,
+            goal if len(goal.authors) == 1 else None,
+            goal.helpers if author is goal.authors[-1] else (),
+        )
+        for goal in goals
+        for author in goal.authors
+    ]
+    own = [task for task in view.tasks if not task.state.unit and _has_lane(task.state)]
+    first, last = (
+        [Lane(task) for task in own if _is_first(task.state) is wanted] for wanted in (True, False)
+    )
+    return [*first, *of_goals, *last]
+
+
+async def read_lanes(visit: Visit, view: JobView, folded: Sequence[Lane]) -> list[Lane]:
+    """Return the rows of these lanes. The URL names the one that is unfolded."""
+    lanes = []
+    for lane in folded:
+        state = lane.task.state
+        is_unfolded = visit.given.get("open") == state.task.task_id
+        lanes.append(replace(lane, task=await read_lane(visit, view, state), is_unfolded=is_unfolded))
+        for helper in lane.helpers if is_unfolded else ():
+            task, version = await read_lane(visit, view, helper.state), version_seen(view, helper.state)
+            lanes.append(Lane(task, is_helper=True, version=version))
+    return lanes
 
 
 async def read_view(visit: Visit, job: JobState) -> JobView:
@@ -33,3 +113,12 @@ async def read_lane(visit: Visit, view: JobView, state: TaskState) -> TaskView:
 async def _began(visit: Visit, task: Task) -> int:
     entries, _ = await visit.fleet.prompts().transcript(task.workspace, task.task_id)
     return next((entry.at for entry in entries if entry.round == task.round), 0)
+
+
+def _has_lane(state: TaskState) -> bool:
+    """Reading and publishing the repository is shown only if it is in trouble."""
+    return state.task.role != GIT_ROLE or bool(state.troubles) or state.status is TaskStatus.FAILED
+
+
+def _is_first(state: TaskState) -> bool:
+    return kind_of(state.task.work).result is Planned or is_preflight(state.task.work)

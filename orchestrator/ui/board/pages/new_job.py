@@ -14,10 +14,11 @@ from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_d
 from codeconvoy.orchestrator.actions.project.goals import StartingPoint, Warn, find_start, job_of_goals
 from codeconvoy.orchestrator.actions.project.working_tree import find_root
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
+from codeconvoy.orchestrator.views.able_roles import obstacles_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import MAX_PARALLEL, AcceptSpec, JobSpec
 from codeconvoy.schemas.roles import RoleKind
@@ -39,15 +40,18 @@ async def show(visit: Visit) -> PageView:
             name for name, role in fleet.roles.items() if not role.needs_path and role.kind is RoleKind.EDIT
         ]
         reviewers = [name for name, role in fleet.roles.items() if role.kind is RoleKind.REVIEW]
+        agents = list(dict.fromkeys((*defaults.agents, *agents)))
+        starts_workers = not has_standing_fleet(visit.options.settings)
+        unable = await obstacles_of(fleet, (*agents, *reviewers), starts_workers=starts_workers)
         values = {
             "obstacle": "",
             "file": file,
             "start": start,
             "defaults": defaults,
             "uncommitted": warnings[:1],
-            "agents": list(dict.fromkeys((*defaults.agents, *agents))),
-            "reviewers": [*agents, *reviewers],
-            "running": await running_workers(fleet, (*agents, *reviewers)),
+            "agents": [name for name in agents if name not in unable],
+            "reviewers": [name for name in (*agents, *reviewers) if name not in unable],
+            "unable": {name: unable[name] for name in agents if name in unable},
             "max_parallel": MAX_PARALLEL,
             "nonce": uuid.uuid4().hex,
         }

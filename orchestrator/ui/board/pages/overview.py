@@ -1,12 +1,15 @@
 """The first page: what needs a person, and all jobs."""
 
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.visit import QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
 from codeconvoy.orchestrator.views.conflicts import conflicts_without_job
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.lookup import continuations
+from codeconvoy.orchestrator.views.lookup import continuations, job_families
+from codeconvoy.orchestrator.views.undone import undone_files
+from codeconvoy.schemas.job.state import JobState
 
 JOBS_PER_PAGE = 50
 RECENT_MS = 24 * 3_600_000
@@ -24,14 +27,34 @@ async def show(visit: Visit) -> PageView:
         "conflicts", visit.offsets.workspaces, partial(conflicts_without_job, fleet)
     )
     count = sum(map(len, needs)) + len(conflicts)
-    paged = Paged.of(len(jobs), JOBS_PER_PAGE, visit.number("page", 1))
+    families = sorted(job_families(jobs), key=lambda family: all(job.ended for job in family))
+    paged = Paged.of(len(families), JOBS_PER_PAGE, visit.number("page", 1))
+    shown = families[paged.first : paged.end]
+    read_undone = partial(_read_undone, visit, [job for family in shown for job in family])
     values = {
         "needs": sorted(needs, key=lambda one: one.job.ended),
         "other_conflicts": conflicts,
         "count": count,
         "max_failed": MAX_FAILED,
-        "jobs": [JobView(job) for job in sorted(jobs, key=lambda job: job.ended)[paged.first : paged.end]],
+        "families": [[JobView(job) for job in family] for family in shown],
+        "undone": await visit.session.cached(("undone", paged.number), visit.offsets, read_undone),
+        "query": visit.query,
         "paged": paged,
     }
     seconds = QUIET_SECONDS if all(job.ended for job in jobs) else CLOCK_SECONDS
     return PageView("overview.html", f"({count}) Needs you" if count else "Jobs", values, seconds)
+
+
+async def _read_undone(visit: Visit, jobs: Sequence[JobState]) -> Mapping[str, str]:
+    """Return the status of each of these jobs that was undone, by its id."""
+    starts: dict[str, int] = {}
+    for job in jobs:
+        if job.ended and job.spec is not None and job.tally.changes:
+            starts[job.spec.workspace] = min(job.since, starts.get(job.spec.workspace, job.since))
+    found = {}
+    for workspace, since in starts.items():
+        changes = await visit.fleet.workspaces().changes(workspace, since)
+        for job_id in {change.reverts for change in changes if change.reverts}:
+            if (undone := undone_files(job_id, changes)) is not None:
+                found[job_id] = undone.status
+    return found

@@ -1,28 +1,30 @@
-"""The page of a task: its conversation, diff, reviews and output."""
+"""The page of a task: its conversation, diff, votes and check runs."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, file_diff, split_diff
-from codeconvoy.orchestrator.ui.board.pages.change import read_diff, shown_diffs
+from codeconvoy.orchestrator.ui.board.pages.change import read_diff
+from codeconvoy.orchestrator.ui.board.pages.diff import diff_section, recipient_of
 from codeconvoy.orchestrator.ui.board.pages.lanes import read_lane, read_view
 from codeconvoy.orchestrator.ui.board.text import terminal_text
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import is_rescued
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.decisions import OpenDecision, judged_author
 from codeconvoy.orchestrator.views.drafts import patch_of
 from codeconvoy.orchestrator.views.history.conversations import turns_of
 from codeconvoy.orchestrator.views.left_work import may_have_draft
 from codeconvoy.orchestrator.views.lookup import continuations
 from codeconvoy.orchestrator.views.titles import task_title
+from codeconvoy.orchestrator.views.versions import LoggedRun, runs_in, version_in, votes_by_version
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job.voting import ballots_of
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.tasks.checks.command_outputs import read_output
@@ -48,15 +50,20 @@ async def show(visit: Visit) -> PageView:
         state.status,
         visit.offsets.results[partition_of(task.task_id, fleet.topics.partitions)],
     )
-    unread, diffs, outputs = "", list[tuple[str, int, Sequence[FileDiff]]](), list[tuple[int, str, bool]]()
+    lane = await read_lane(visit, view, state)
+    decision = next((one for one in view.decisions if _is_about(job, one, state)), None)
+    unread, diffs, outputs = (
+        "",
+        list[tuple[str, int, Sequence[FileDiff]]](),
+        list[tuple[int, LoggedRun, bool]](),
+    )
     try:
-        diffs = await _read_diffs(visit, job, state, version)
+        diffs = await _read_diffs(visit, job, state, decision, version)
         outputs = await visit.from_log(
             ("output", task.task_id), visit.offsets.results, partial(_read_outputs, visit, task)
         )
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
-    lane = await read_lane(visit, view, state)
     steps = [
         *((mark.at, mark.kind, mark.text) for mark in lane.marks),
         *((span.start, span.phase, span.why) for span in lane.spans),
@@ -69,15 +76,17 @@ async def show(visit: Visit) -> PageView:
         "history": sorted(steps, key=lambda step: step[0]),
         "activity": lane.activity,
         "answer": lane.answer,
-        "decisions": [one for one in view.decisions if task.task_id in (one.task_id, one.author)],
+        "decision": decision,
         "has_conflict": awaits_resolution(state),
-        "votes": lane.votes or _votes_on_file(job, state),
+        "votes": votes_by_version(view, state),
         "entries": entries[len(entries) - paged.end : len(entries) - paged.first],
         "paged": paged,
         "has_transcript": bool(transcript),
         "calls": () if transcript else await turns_of(fleet.prompts(), task.workspace, task.task_id),
-        "diffs": [(title, number, shown_diffs(visit, files)) for title, number, files in diffs],
-        "outputs": outputs,
+        "diffs": [(title, number, diff_section(visit, str(number), files)) for title, number, files in diffs],
+        "recipient": recipient_of(job, state),
+        "query": visit.query,
+        "runs": [(version_in(lane.spans, round_), run, is_cut) for round_, run, is_cut in outputs],
         "unread": unread,
         "takes_messages": is_author and state.status not in (TaskStatus.CANCELLED, TaskStatus.SKIPPED),
         "can_rescue": may_have_draft(fleet, state)
@@ -106,21 +115,23 @@ def conversation_of(
     return [*entries, *(("user", message.by or "convoy", message.text) for message in pending)]
 
 
-def _votes_on_file(job: JobState, state: TaskState) -> Sequence[Ballot]:
-    """Return the votes of `pipeline.review`, which are about the task's file and not about its change."""
-    return ballots_of(
-        one for one in job.tasks.values() if state.unit and one.unit == state.unit and not one.author
-    )
+def _is_about(job: JobState, decision: OpenDecision, state: TaskState) -> bool:
+    arbiter = job.tasks[decision.task_id]
+    return state.task.task_id in (decision.task_id, judged_author(job, arbiter).task.task_id)
 
 
 async def _read_diffs(
-    visit: Visit, job: JobState, state: TaskState, version: object
+    visit: Visit, job: JobState, state: TaskState, decision: OpenDecision | None, version: object
 ) -> list[tuple[str, int, Sequence[FileDiff]]]:
     """Return the diffs of a task's draft and changes: a title, the change's number or 0, and the files."""
     task, found = state.task, list[tuple[str, int, Sequence[FileDiff]]]()
-    is_review = task.review is not None
+    # A person decides on what the reviewers saw, which may hold more than the author's draft.
+    source = job.tasks[decision.task_id] if decision else state
+    is_review = source.task.review is not None
     if is_review or state.status is not TaskStatus.DONE:
-        files = await visit.from_log(("draft", task.task_id), version, partial(_read_draft, visit, state))
+        files = await visit.from_log(
+            ("draft", source.task.task_id), version, partial(_read_draft, visit, source)
+        )
         if files:
             found.append(("The change under review" if is_review else "Draft", 0, files))
     changes = (
@@ -145,10 +156,12 @@ async def _read_draft(visit: Visit, state: TaskState) -> Sequence[FileDiff]:
     return [*split_diff(patch.diff.decode(errors="replace")), *lacking]
 
 
-async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, str, bool]]:
-    """Return the round, the end of its output, and whether there is more."""
+async def _read_outputs(visit: Visit, task: Task) -> list[tuple[int, LoggedRun, bool]]:
+    """Return each run, the latest first: its round, the run with the end of its output, whether it is cut."""
     records, found = visit.fleet.records(), []
     for round_ in range(task.round, 0, -1):
-        if text := visit.fleet.redact(terminal_text(await read_output(records, task.task_id, round_))):
-            found.append((round_, last_lines(text, MAX_OUTPUT_CHARS), len(text) > MAX_OUTPUT_CHARS))
+        text = visit.fleet.redact(terminal_text(await read_output(records, task.task_id, round_)))
+        for run in runs_in(text):
+            end = last_lines(run.output, MAX_OUTPUT_CHARS)
+            found.append((round_, replace(run, output=end), len(run.output) > MAX_OUTPUT_CHARS))
     return found

@@ -7,6 +7,7 @@ const NOTICE_MS = 6000;
 const RECONNECT_MS = 2000;
 let source = null;
 let noticeTimer = 0;
+let wantsFocus = false;
 
 // Live updates ------------------------------------------------------------------------------------
 
@@ -51,10 +52,19 @@ function update({ title, html, digest }) {
     },
   });
   scrollToEnds(scrolledUp);
+  if (wantsFocus) content.querySelector("[autofocus]")?.focus();
+  wantsFocus = false;
   for (const form of drafts.filter((one) => !one.isConnected && !one.ariaBusy)) {
     const text = [...form.querySelectorAll("textarea")].map((field) => field.value).join("\n");
     if (text.trim()) announce(`What you were writing about is settled. Your text was:\n${text}`, true);
   }
+}
+
+// Shows the same page with another query, and keeps the scroll position and what is being typed.
+function changeQuery(url) {
+  history.replaceState(null, "", url);
+  wantsFocus = true;
+  connect();
 }
 
 function isInUse(form) {
@@ -75,8 +85,8 @@ async function send(form, button) {
   announce("Waiting for the fleet…", false, Infinity);
   try {
     const response = await fetch(form.action, { method: "POST", body, headers: { Accept: "application/json" } });
-    const { message, url } = await answerOf(response);
-    announce(message, !response.ok);
+    const { message, url, is_warning } = await answerOf(response);
+    announce(message, !response.ok || is_warning);
     if (!response.ok) return;
     form.reset();
     delete form.dataset.edited;
@@ -86,7 +96,8 @@ async function send(form, button) {
     } else {
       // Fetch the updates that were held back from the form.
       delete content.dataset.digest;
-      connect();
+      if (form.dataset.then) changeQuery(form.dataset.then);
+      else connect();
     }
   } catch {
     announce("The board did not answer. It is safe to send the form again.", true);
@@ -113,6 +124,13 @@ document.addEventListener("submit", (event) => {
   if (form.method !== "post") return;
   event.preventDefault();
   if (!form.ariaBusy && (!form.dataset.confirm || confirm(form.dataset.confirm))) send(form, event.submitter);
+});
+document.addEventListener("click", (event) => {
+  const link = event.target.closest("a[data-in-place]");
+  if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  event.preventDefault();
+  link.closest("form")?.removeAttribute("data-edited");
+  changeQuery(link.href);
 });
 document.addEventListener("input", ({ target }) => target.form?.toggleAttribute("data-edited", true));
 document.addEventListener("keydown", ({ key, ctrlKey, metaKey, target }) => {

@@ -2,7 +2,7 @@
 
 import typer
 
-from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish
+from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
@@ -12,7 +12,6 @@ from codeconvoy.orchestrator.ui.cli.pr_options import (
     PullRequestOptions,
 )
 from codeconvoy.orchestrator.views.lookup import find_job
-from codeconvoy.schemas.errors import BadInput
 
 
 @with_option_groups
@@ -32,11 +31,9 @@ def publish_job(
 
     async def work(fleet: Fleet) -> str:
         found = await find_job(fleet.jobs(), job)
-        if not found.ended or found.spec is None:
-            raise BadInput("job", f"{found.job_id} is {found.status}", "It is published when it ends")
-        if found.imported is None or not found.change:
-            raise BadInput("job", f"{found.job_id} has changed nothing", "`convoy jobs` lists the others")
-        return await publish(fleet, found.spec.workspace, found.change, options.over(found.spec.pull_request))
+        return await publish_work_of(
+            fleet, found, options.over(found.spec.pull_request if found.spec else None)
+        )
 
     published = with_fleet(work, writes=True)
     if output is Output.JSON:

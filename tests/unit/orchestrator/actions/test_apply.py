@@ -7,9 +7,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, apply
+from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, ApplyTarget, apply, find_apply_target
 from codeconvoy.orchestrator.actions.undo import undo
-from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
+from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_changes, read_job_diff
+from codeconvoy.orchestrator.views.undone import undone_files
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -193,3 +194,31 @@ def test_a_clone_with_a_detached_head_gets_the_result_and_runs_no_hook(jobs, tmp
     assert (done.branch, done.notes) == ("", ("No branch holds the result yet: git switch -c NAME",))
     assert (clone / "a.txt").read_text() == "1\n" and not (clone / "ran").exists()
     assert texts_of(clone, "main") == texts_of(jobs.repo, "main") == FILES
+
+
+def test_the_default_target_is_the_current_branch_of_the_repository(jobs):
+    job = run(jobs, "a.txt", "1\n")
+
+    def target():
+        return find_apply_target(jobs.wait(read_job_changes(jobs.fleet, job)), jobs.fleet.cache)
+
+    assert target() == ApplyTarget(jobs.repo, "main", is_applied=False)
+    applied(jobs, job, squash=True)
+    assert target().is_applied
+    git(jobs.repo, "switch", "--detach")
+    assert target() is None
+
+
+def test_a_job_counts_as_undone_only_if_none_of_its_files_is_left(jobs):
+    job = run(jobs, "a.txt", "1\n")
+
+    def changes():
+        return jobs.wait(read_job_changes(jobs.fleet, job)).changes
+
+    assert undone_files(job.job_id, changes()) is None
+    jobs.wait(undo(jobs.fleet, job, ()))
+    own, revert = changes()
+    assert undone_files(job.job_id, [own, revert]).status == "undone"
+    further = msgspec.structs.replace(own, files=(own.files[0]._replace(path="b.txt"),))
+    partly = undone_files(job.job_id, [own, further, revert])
+    assert (partly.status, partly.paths, partly.left) == ("partly undone", ["a.txt"], ["b.txt"])

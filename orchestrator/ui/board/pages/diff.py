@@ -1,0 +1,70 @@
+"""The diff on a page: the files that fit, and the line that the visitor comments on."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.ui.board.diffs import DiffRow, FileDiff, ShownDiff, fold_diffs
+from codeconvoy.orchestrator.ui.board.urls import Query
+from codeconvoy.orchestrator.ui.board.visit import Paged, Visit
+from codeconvoy.orchestrator.views.decisions import judged_author
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
+from codeconvoy.schemas.job.work_kinds import kind_of
+
+FILES_PER_PAGE = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Recipient:
+    """The author that gets a comment on a line."""
+
+    job: JobState
+    state: TaskState
+
+
+@dataclass(frozen=True, slots=True)
+class DiffSection:
+    """One of the diffs of a page."""
+
+    name: str
+    """Unique on its page."""
+    files: Sequence[FileDiff]
+    shown: Sequence[ShownDiff]
+    paged: Paged
+    query: Query
+
+    @property
+    def added(self) -> int:
+        """The number of added lines in all files."""
+        return sum(file.added for file in self.files)
+
+    @property
+    def removed(self) -> int:
+        """The number of removed lines in all files."""
+        return sum(file.removed for file in self.files)
+
+    def anchor(self, file: FileDiff) -> str:
+        """Return the id of a file's element. That of a line adds the line's `key`."""
+        return f"f{ids.derived('diff', self.name, file.path)[:8]}"
+
+    @property
+    def commented(self) -> tuple[FileDiff, DiffRow] | None:
+        """The line that the URL opens a comment on."""
+        anchor, _, key = self.query.values.get("comment", "").partition("-")
+        files = (one for one in self.shown if anchor and self.anchor(one.file) == anchor)
+        return next(((one.file, row) for one in files for row in one.rows or () if row.key == key), None)
+
+
+def recipient_of(job: JobState, state: TaskState) -> Recipient | None:
+    """Return who gets comments on the edits that a task has made or judges; None if nobody takes them."""
+    author = judged_author(job, state)
+    is_over = author.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
+    return Recipient(job, author) if kind_of(author.task.work).takes_messages and not is_over else None
+
+
+def diff_section(visit: Visit, name: str, files: Sequence[FileDiff]) -> DiffSection:
+    """Fold a diff, except for the file that the URL opens."""
+    paged = Paged.of(len(files), FILES_PER_PAGE, visit.number("files", 1))
+    opened, part = visit.given.get("file", ""), visit.number("part", 1)
+    shown = fold_diffs(files[paged.first : paged.end], visit.fleet.redact, opened, part)
+    return DiffSection(name, files, shown, paged, visit.query)

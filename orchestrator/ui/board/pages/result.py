@@ -1,0 +1,86 @@
+"""The result of a job that has ended: its whole diff, and what the visitor can do with it."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from codeconvoy.orchestrator.actions.apply import ApplyTarget, find_apply_target
+from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
+from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, Recipient, diff_section, recipient_of
+from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.views.job_result import JobChanges, diff_of, read_job_changes, writer_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.undone import UndoneFiles, undone_files
+from codeconvoy.schemas.errors import ConvoyError
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.results import PullRequestLink
+
+
+@dataclass(frozen=True, slots=True)
+class ShownResult:
+    """The work of a job, with that of its retries and follow-ups."""
+
+    diff: DiffSection
+    unread: str
+    """Why the diff can't be read now; empty if it can."""
+    notes: Sequence[str]
+    weakening: Sequence[TaskState]
+    undone: Mapping[str, UndoneFiles]
+    """By the id of each job that was undone."""
+    jobs: int
+    is_settled: bool
+    """No retry or follow-up is running."""
+    branch: str
+    pull_request: PullRequestLink | None
+    target: ApplyTarget | None
+    """None if this board must not or can't change a working tree."""
+    recipient: Recipient | None
+
+
+async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
+    """Return the result of a job; None if it is still running, or nothing has landed."""
+    if not job.ended:
+        return None
+    read = partial(read_job_changes, visit.fleet, job)
+    found = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
+    if found.workspace is None or not found.own:
+        return None
+    unread, files, notes = "", list[FileDiff](), found.notes
+    try:
+        version = found.own[-1].number, tuple(notes)
+        files, notes = await visit.from_log(
+            ("result", job.job_id), version, partial(_read_diff, visit, found)
+        )
+    except ConvoyError as error:  # the rest of the page needs only Redis
+        unread = str(error)
+    diff, published = diff_section(visit, "result", files), found.workspace.published
+    may_apply = visit.options.is_personal and not visit.options.is_read_only
+    return ShownResult(
+        diff=diff,
+        unread=unread,
+        notes=notes,
+        weakening=[state for one in found.jobs for state in JobView(one).weakening_tasks],
+        undone={
+            one.job_id: undone for one in found.jobs if (undone := undone_files(one.job_id, found.changes))
+        },
+        jobs=len(found.jobs),
+        is_settled=all(one.ended for one in found.jobs),
+        branch=found.workspace.base.branch,
+        pull_request=published.pull_request if published else None,
+        target=await asyncio.to_thread(find_apply_target, found, visit.fleet.cache) if may_apply else None,
+        recipient=await _read_recipient(visit, found, diff),
+    )
+
+
+async def _read_diff(visit: Visit, found: JobChanges) -> tuple[list[FileDiff], list[str]]:
+    diff = await diff_of(visit.fleet, found, with_binary=False)
+    return await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace")), list(diff.notes)
+
+
+async def _read_recipient(visit: Visit, found: JobChanges, diff: DiffSection) -> Recipient | None:
+    if diff.commented is None:
+        return None
+    file, row = diff.commented
+    writer = await writer_of(visit.fleet, found, file.path, row.new or 0)
+    return recipient_of(*writer) if writer else None

@@ -1,0 +1,32 @@
+"""Finds the roles that can do a new job."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.presence import running_workers
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.roles.factory import check_role
+
+
+async def obstacles_of(fleet: Fleet, roles: Sequence[str], *, starts_workers: bool) -> Mapping[str, str]:
+    """Return why each of these roles can't work now, with the remedy. Roles that can are left out.
+
+    `starts_workers`: a missing worker is started on this machine, as in a fleet on demand.
+    """
+    running = await running_workers(fleet, roles)
+    absent = [name for name in roles if name not in running]
+    if not starts_workers:
+        return {name: f"No worker is running. Start one: convoy worker {name}" for name in absent}
+    reasons = await asyncio.gather(*(asyncio.to_thread(_obstacle, fleet, name) for name in absent))
+    return {name: reason for name, reason in zip(absent, reasons, strict=True) if reason}
+
+
+def _obstacle(fleet: Fleet, name: str) -> str:
+    if name not in fleet.roles:
+        return "There is no such role. `convoy roles` lists them"
+    try:
+        check_role(fleet.roles[name], fleet.credentials)
+    except BadInput as bad:
+        return f"{bad.reason}. {bad.remedy}"
+    return ""

@@ -1,0 +1,99 @@
+"""Numbers the versions of a task's edits, and assigns votes and check runs to them."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import zip_longest
+
+from codeconvoy.orchestrator.views.decisions import judged_author
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.timeline import PhaseSpan
+from codeconvoy.orchestrator.views.waiting import Phase
+from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job.voting import ballots_of
+from codeconvoy.schemas.votes import Ballot
+
+# The lines that `SnapshotCommands` and the gate's checker write into a round's output.
+_HEADING = re.compile(
+    r"^(?:(\[gate: .*\])\n+)?=== (?:(.+?) on )??((?:snapshot \d+|the base commit) .*): ([^:\n]+) ===\n",
+    re.MULTILINE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class VersionVotes:
+    """The votes on one version of an author's edits."""
+
+    version: int
+    """From 1; 0 if the job's timeline is not read yet."""
+    ballots: Sequence[Ballot]
+
+    @property
+    def result(self) -> str:
+        """The arbiter's vote, or else `approved`, `rejected`, `split vote` or `no vote`."""
+        cast = [one for one in self.ballots if one.approved is not None]
+        votes = {one.approved for one in [one for one in cast if one.is_arbiter] or cast}
+        if len(votes) != 1:
+            return "split vote" if votes else "no vote"
+        return "approved" if True in votes else "rejected"
+
+
+@dataclass(frozen=True, slots=True)
+class LoggedRun:
+    """One run of the check, or other commands of a round, such as `prepare` and hooks."""
+
+    by_gate: bool
+    name: str
+    """The name of the command, if the check has several."""
+    files: str
+    """What was checked, such as `snapshot 2 with edits of a.py`; empty for other commands."""
+    ending: str
+    """Such as `passed` or `failed with exit status 1`; empty for other commands."""
+    output: str
+
+    @property
+    def result(self) -> str:
+        """The ending without its details."""
+        return "passed" if self.ending == "has passed before" else self.ending.partition(" with ")[0]
+
+
+def version_in(spans: Sequence[PhaseSpan], round_: int) -> int:
+    """Return the version of a task's edits in a round. Their release after a review is a round of its own."""
+    return len({span.round for span in _editing(spans) if span.round <= round_})
+
+
+def version_seen(view: JobView, helper: TaskState) -> int:
+    """Return the version of its author's edits that a task reviews or tests; 0 if that is not known yet."""
+    asked = next((span.start for span in view.task(helper).history.spans), 0)
+    editing = _editing(view.task(judged_author(view.job, helper)).spans)
+    return len({span.round for span in editing if span.end is not None and span.end <= asked})
+
+
+def votes_by_version(view: JobView, state: TaskState) -> list[VersionVotes]:
+    """Return the votes on an author's work, or on the work that a voter judges. The latest come first."""
+    job, author = view.job, judged_author(view.job, state)
+    found: dict[int, list[TaskState]] = {}
+    for voter in job.tasks.values():
+        # The votes of `pipeline.review` are about a file, and name no author.
+        is_about_file = bool(state.unit) and voter.unit == state.unit and not voter.author
+        if voter.task.review is not None and (voter.author == author.task.task_id or is_about_file):
+            found.setdefault(version_seen(view, voter), []).append(voter)
+    votes = (VersionVotes(version, ballots_of(found[version])) for version in sorted(found, reverse=True))
+    return [one for one in votes if one.ballots]
+
+
+def runs_in(output: str) -> list[LoggedRun]:
+    """Split the output of a round into its runs, the latest first."""
+    before, *parts = _HEADING.split(output)
+    runs = [LoggedRun(False, "", "", "", before.rstrip())] if before.strip() else []
+    for gate, name, files, ending, text in zip(*(parts[index::5] for index in range(5)), strict=True):
+        by_gate = bool(gate) or bool(runs and runs[-1].by_gate)
+        runs.append(LoggedRun(by_gate, name or "", files, ending, text.rstrip()))
+    return runs[::-1]
+
+
+def _editing(spans: Sequence[PhaseSpan]) -> Iterator[PhaseSpan]:
+    """Yield the spans in which an agent worked, unless they ended with a question."""
+    for span, following in zip_longest(spans, spans[1:]):
+        if span.phase is Phase.WORKING and (following is None or following.phase is not Phase.PERSON):
+            yield span

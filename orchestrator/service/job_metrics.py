@@ -51,6 +51,8 @@ class _OpenJob:
     budget_used: float
     gate_moved_at: int | None = None
     """When the job began to wait for the gate, or last got an answer from it; None: nothing is queued."""
+    problems: int = 0
+    """The latest count of a campaign's finder."""
 
 
 class JobMetrics(Collector, Observer[JobState]):
@@ -134,7 +136,9 @@ class JobMetrics(Collector, Observer[JobState]):
                 merging[task_id] = now.conflict.proposed_at
         used = used_share(after.ledger.spent, after.spec.budget) if after.spec is not None else 0.0
         is_queued = tasks[RUNNER_ROLE, TaskStatus.QUEUED] > 0
-        return _OpenJob(after.status, +tasks, merging, used, moved_at if is_queued else None)
+        return _OpenJob(
+            after.status, +tasks, merging, used, moved_at if is_queued else None, after.campaign.left
+        )
 
     def _expose(self, role: str) -> None:
         if role not in self._roles:
@@ -213,6 +217,11 @@ class JobMetrics(Collector, Observer[JobState]):
             "convoy_gate_wait_seconds",
             "The longest time for which a job has had queued proposals and no answer from its gate",
             max(0.0, (self._now() - moved_at) / 1_000),
+        )
+        yield GaugeMetricFamily(
+            "convoy_campaign_problems",
+            "Problems that the finders of running campaigns still list",
+            sum(job.problems for job in jobs),
         )
         yield GaugeMetricFamily(
             "convoy_jobs_nearly_out_of_budget",

@@ -4,6 +4,7 @@ from typing import Any
 
 from msgspec.structs import asdict
 
+from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.budget import NANO
@@ -68,11 +69,29 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "weakened": [
             {"task_id": state.task.task_id, "kind": one.kind, "name": one.name, "reason": one.reason}
             for state in view.weakening_tasks
-            for one in state.weakened
+            for one in state.weakened_tests
         ],
+        "campaign": _campaign_json(view.campaign),
         "facts": job.facts,
         "paused": job.pause_reason(now),
         "paused_seconds": job.pauses.total_ms / 1000,
+    }
+
+
+def _campaign_json(campaign: CampaignView | None) -> dict[str, Any] | None:
+    if campaign is None:
+        return None
+    return {
+        "until": campaign.finder,
+        "start": campaign.start if campaign.is_counted else None,
+        "left": campaign.left if campaign.is_counted else None,
+        "curve": campaign.curve,
+        "usd_per_problem": campaign.usd_per_problem,
+        "forecast": campaign.forecast,
+        "pilot": campaign.pilot,
+        "resisting": campaign.resisting,
+        "resisted": campaign.resisted,
+        "silenced": [{"task_id": one.task_id, **asdict(one.finding)} for one in campaign.silenced],
     }
 
 

@@ -193,10 +193,13 @@ def _final_standing(unit: Unit, authors: Sequence[TaskView]) -> _Standing:
 
 
 def _describe_landing(authors: Sequence[TaskView], files: int) -> str:
-    if any(task.state.weakened for task in authors):
+    if any(task.state.weakened_tests for task in authors):
         return "with weakened tests"
+    if any(task.state.weakened for task in authors):
+        return "with silenced problems"
     merged = next((task for task in authors if task.history.was_merged), None)
-    if merged is None or merged.state.task.path:
+    # Among the many tasks of files or of a campaign, the other side is not worth a search.
+    if merged is None or merged.state.task.path or merged.state.task.terms.quota:
         return counted(files, "file") + ", merged" * (merged is not None)
     own = merged.state
     earlier = (

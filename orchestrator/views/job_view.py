@@ -165,7 +165,8 @@ class JobView:
         return [
             state
             for task_id, state in sorted(self.job.tasks.items(), key=lambda item: item[1].number)
-            if state.weakened and not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
+            if state.weakened_tests
+            and not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
         ]
 
     @property

@@ -10,13 +10,14 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, shor
 from codeconvoy.orchestrator.views.decisions import open_decisions
 from codeconvoy.orchestrator.views.gate import describe_run, queue_places
 from codeconvoy.orchestrator.views.titles import label_of
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import cause_of
 from codeconvoy.schemas.job.needs import unmet_needs
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import task_for_worker
 from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.results import Checked, Tested
+from codeconvoy.schemas.results import Checked, Found, Tested
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.agents.coding.progress import Activity
@@ -176,6 +177,8 @@ def standstill(job: JobState, observed: Observations) -> str:
 
 
 def _obstacles(job: JobState, observed: Observations) -> Iterator[str]:
+    if job.campaign.pilot is Pilot.WAITING and not job.open_tasks:
+        yield f"The pilot is done, and waits for: convoy approve {job.job_id[:SHORT_ID]}"
     if absent := ", ".join(sorted(observed.absent_roles)):
         yield f"Is a worker of each role running? None is seen of {absent}. See `convoy doctor`"
     agents = [(job.tasks[task_id], activity) for task_id, activity in observed.activities.items()]
@@ -208,6 +211,8 @@ def _tasks_for_workers(job: JobState) -> Iterator[Task]:
 def _describe_work(task: Task) -> str:
     """Name what runs for a task while no agent reports any activity."""
     kind = kind_of(task.work)
+    if kind.result is Found:
+        return "the finder"
     if kind.result is Checked:
         commands = ", then ".join(f"`{short_line(one)}`" for one in (task.prepare, task.command) if one)
         return f"the {kind.label}: {commands}"

@@ -256,6 +256,11 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
         return tuple(one for one in self.task.messages if one.number > self.delivered)
 
     @property
+    def weakened_tests(self) -> tuple[CheckFinding, ...]:
+        """The findings about tests and the check. A campaign names what it has silenced apart."""
+        return tuple(one for one in self.weakened if not one.silences)
+
+    @property
     def waits_for_needs(self) -> bool:
         """Whether the task will start when its needs are met."""
         return self.is_blocked and self.status is TaskStatus.WAITING

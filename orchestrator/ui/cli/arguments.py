@@ -14,6 +14,7 @@ class Panel(StrEnum):
     """The groups of options in a command's help. They appear in the order of their first options."""
 
     AGENTS = "Agents and limits"
+    CAMPAIGN = "Campaigns"
     CHECK = "The check"
     REVIEW = "Reviews"
     START = "Starting point"

@@ -23,6 +23,7 @@ from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
@@ -54,6 +55,9 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
         message = f"{name} {job.status}" + (f": {job.reason}" if job.reason else "")
         yield Notification(job.job_id, "ended", message, tuple(view.next_commands.values()))
         return
+    if job.campaign.pilot is Pilot.WAITING and job.ends_as is None:
+        commands = (f"convoy diff {job.job_id[:SHORT_ID]}", f"convoy approve {job.job_id[:SHORT_ID]}")
+        yield Notification(f"{job.job_id}/pilot", "decision", f"{name}: the pilot is done", commands)
     for task_id, question in view.questions.items():
         if job.tasks[task_id].status is TaskStatus.ASKING:  # else the job does not wait for the answer
             command = f'convoy answer {task_id[:SHORT_ID]} "…"'

@@ -12,6 +12,7 @@ import typer
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.actions.project.goals import choose_ref, job_of_goals
+from codeconvoy.orchestrator.job_file.campaigns import as_campaign
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.ui.cli.arguments import (
     AgentOption,
@@ -50,6 +51,39 @@ class RunOptions:
         bool,
         typer.Option(
             "--plan", help="The first agent splits the goal into tasks.", rich_help_panel=Panel.AGENTS
+        ),
+    ] = False
+    until: Annotated[
+        str | None,
+        typer.Option(
+            metavar="COMMAND",
+            help="Work on the problems that this command lists, until none is left.",
+            rich_help_panel=Panel.CAMPAIGN,
+        ),
+    ] = None
+    pilot: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            metavar="TASKS",
+            help="Do so many tasks, show their diff and a forecast, and wait.",
+            rich_help_panel=Panel.CAMPAIGN,
+        ),
+    ] = None
+    forbid_silencing: Annotated[
+        bool,
+        typer.Option(
+            "--forbid-silencing",
+            help="Land no change that hides problems, as `noqa` does.",
+            rich_help_panel=Panel.CAMPAIGN,
+        ),
+    ] = False
+    is_dry_run: Annotated[
+        bool,
+        typer.Option(
+            "--dry-run",
+            help="Show the problems and tasks, and submit nothing.",
+            rich_help_panel=Panel.CAMPAIGN,
         ),
     ] = False
     check: CheckOption = None
@@ -111,6 +145,8 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     Raises:
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
+    if options.until is not None:
+        _check_campaign(arguments, options)
     if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     check_quotes(arguments)
@@ -125,13 +161,28 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         spec = msgspec.structs.replace(spec, human=human)
     spec = msgspec.structs.replace(spec, accept=_accept_of(spec.accept, options))
     return msgspec.structs.replace(
-        spec, preflight=spec.preflight and not options.no_preflight, gate=spec.gate and not options.no_gate
+        spec,
+        pilot=spec.pilot if options.pilot is None else options.pilot,
+        forbid_silencing=spec.forbid_silencing or options.forbid_silencing,
+        preflight=spec.preflight and not options.no_preflight,
+        gate=spec.gate and not options.no_gate,
     )
 
 
 def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
     """Return whether the arguments of `convoy run` are meant as goals, and not as a job file."""
     return bool(options.agent) or not any(map(_is_meant_as_file, arguments))
+
+
+def _check_campaign(goals: Sequence[str], options: RunOptions) -> None:
+    if not options.until:
+        raise BadInput("--until", "it is empty", "Give a command that lists problems, such as `ruff check`")
+    if options.plan or options.issue:
+        other = "--plan" if options.plan else "--issue"
+        raise BadInput(other, "a campaign's tasks come from its finder", f"Leave out {other}, or --until")
+    if len(goals) != 1:
+        remedy = 'Quote the command and the goal: convoy run --until "mypy src" "Add the missing types"'
+        raise BadInput("GOAL", f"a campaign has one goal, not {len(goals)}", remedy)
 
 
 def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
@@ -149,6 +200,8 @@ def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
 
 def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
     """Return the job of a job file, overridden by the options. convoy.toml does not apply."""
+    if options.until:
+        raise BadInput("--until", f"{str(path)!r} is a file, not a goal", "Set until in the job file")
     if options.plan:
         raise BadInput("GOAL", f"{str(path)!r} is a file, not a goal to plan", "Set planner in the job file")
     if options.issue:
@@ -182,7 +235,7 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
     if not (options.agent or defaults.agents):
         if options.plan:
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
-        if options.issue:
+        if options.issue or options.until:
             raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
     check_goals(goals)
@@ -200,6 +253,8 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
         )
     goals = (*goals, *issues.values())
     spec = job_of_goals(start, chosen, goals, workspace=options.workspace, plan=options.plan)
+    if options.until:
+        spec = as_campaign(spec, options.until, chosen.agents)
     return _with_issues(msgspec.structs.replace(spec, pull_request=pull_request), tuple(issues))
 
 

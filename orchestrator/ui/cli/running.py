@@ -139,6 +139,8 @@ def checked_preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
 
 def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: str) -> None:
     planned = counted(len(looked.tasks), "task") if looked.tasks else f"planned by {looked.spec.planner}"
+    if looked.spec.until:
+        planned = plain(f"until `{looked.spec.until}` lists nothing")
     files = f"{counted(len(looked.files), 'file')}, " if looked.files else ""
     console.print(f"Job {job_id}: {files}{planned}, workspace {workspace or 'not chosen yet'}")
     if looked.spec.directory:

@@ -19,13 +19,16 @@ from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
 from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events, notices, verbose_events
+from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.as_json import gate_json, job_json
+from codeconvoy.orchestrator.views.job_result import read_job_diff
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.left_work import draft_commands
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.workers.disk_space import ignoring_full_disk
@@ -36,6 +39,7 @@ QUIET_SECONDS = 60.0
 """After this time without progress, the reason is printed."""
 _KEPT = ("Warning: ", "assumed: ")
 """The notices that are printed above the screen. It shows the others itself, while they apply."""
+PILOT_LINES = 500
 
 Show = Callable[[JobView | None, JobView], None]
 
@@ -65,7 +69,11 @@ async def show_to_end(
             if live is not None:
                 live.show(view)
 
-        ended = await follow(fleet, job_id, show, is_live=has_screen)
+        async def show_pilot(job: JobState) -> None:
+            if output is Output.TEXT:
+                await _print_pilot(fleet, job)
+
+        ended = await follow(fleet, job_id, show, is_live=has_screen, on_pilot=show_pilot)
     await notifier.finish()
     if output is Output.JSON:
         return ended
@@ -76,6 +84,18 @@ async def show_to_end(
     for state, command in await draft_commands(fleet, ended):
         console.print(f"{'draft':<10}{plain(label_of(state))}: {command}", soft_wrap=True)
     return ended
+
+
+async def _print_pilot(fleet: Fleet, job: JobState) -> None:
+    """Print the start of a job's diff. The request that follows names the command for all of it."""
+    try:
+        lines = (await read_job_diff(fleet, job, with_binary=False)).patch.splitlines(keepends=True)
+    except ConvoyError as error:
+        print_note(f"Warning: the pilot's diff can't be read now: {error}")
+        return
+    stdout().print(coloured(b"".join(lines[:PILOT_LINES])), soft_wrap=True, end="")
+    if len(lines) > PILOT_LINES:
+        stdout().print(f"… and {len(lines) - PILOT_LINES:,} more lines")
 
 
 def _print_json(view: JobView) -> None:
@@ -96,10 +116,18 @@ def _has_changed(before: JobView, view: JobView) -> bool:
     return (before.job.facts, before.observed) != (view.job.facts, view.observed)
 
 
-async def follow(fleet: Fleet, job_id: str, show: Show, *, is_live: bool = False) -> JobState:
+async def follow(
+    fleet: Fleet,
+    job_id: str,
+    show: Show,
+    *,
+    is_live: bool = False,
+    on_pilot: Callable[[JobState], Awaitable[None]] | None = None,
+) -> JobState:
     """Poll a job until it has ended, and show it when something has changed.
 
-    A job that `is_live` is shown after every poll, and with the costs of its tasks.
+    A job that `is_live` is shown after every poll, and with the costs of its tasks. `on_pilot` is called
+    once, before a campaign is shown that waits after its pilot.
 
     Raises:
         Unavailable: the job does not reach the projection.
@@ -107,8 +135,12 @@ async def follow(fleet: Fleet, job_id: str, show: Show, *, is_live: bool = False
     projection, timelines = fleet.jobs(), Timelines(fleet) if is_live else None
 
     async def read() -> JobView | None:
+        nonlocal on_pilot
         if (job := await projection.job(job_id)) is None:
             return None
+        if on_pilot is not None and job.campaign.pilot is Pilot.WAITING and job.ends_as is None:
+            await on_pilot(job)
+            on_pilot = None
         timeline = None
         if timelines is not None:
             with suppress(ConvoyError):  # Redis has all that is shown, except for the costs

@@ -3,7 +3,7 @@
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.findings import count_silenced
-from codeconvoy.schemas.job.campaign.goals import count_of, why_unfixed
+from codeconvoy.schemas.job.campaign.goals import count_of, describe_left, why_unfixed
 from codeconvoy.schemas.job.campaign.tasks import demand_of, finder_of, why_stopped
 from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.step import Step
@@ -40,9 +40,7 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
         status, reason = JobStatus.PARTIAL, _why_left(step)
     if not campaign.start and not campaign.left:
         return status, reason or "the finder lists no problem"
-    counts = f"{campaign.left:,} of {count_of(campaign.start)} left"
-    if campaign.left > campaign.start:
-        counts = f"{count_of(campaign.left)} left, after {campaign.start:,} at the start"
+    counts = describe_left(campaign.start, campaign.left)
     silenced = count_silenced(one for state in step.tasks.values() for one in state.weakened)
     parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), reason)
     status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status

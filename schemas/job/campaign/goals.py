@@ -12,6 +12,13 @@ def count_of(number: int, noun: str = "problem") -> str:
     return f"{number:,} {noun}{'s' * (number != 1)}"
 
 
+def describe_left(start: int, left: int) -> str:
+    """Compare a count with the first one. It is higher if fixes have let the finder see more."""
+    if left > start:
+        return f"{count_of(left)} left, after {start:,} at the start"
+    return f"{left:,} of {count_of(start)} left"
+
+
 def title_of(share: Share) -> str:
     """Name the work of a share in one line."""
     if share.equal:

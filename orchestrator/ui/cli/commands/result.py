@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.text import Text
 
 from codeconvoy.orchestrator.actions.apply import Applied, ApplyOutcome, apply
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -20,10 +19,9 @@ from codeconvoy.orchestrator.ui.cli.common import (
     text_json,
     with_fleet,
 )
+from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
 from codeconvoy.orchestrator.views.lookup import find_job
-
-_HUNK_STYLES = {"+": "green", "-": "red", "@": "cyan"}
 
 
 def show_diff(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
@@ -47,7 +45,7 @@ def show_diff(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
         print_json({**about, **text_json("diff", diff.patch), "notes": diff.notes})
         return
     if is_for_reader:
-        stdout().print(_coloured(diff.patch), soft_wrap=True, end="")
+        stdout().print(coloured(diff.patch), soft_wrap=True, end="")
     else:
         sys.stdout.buffer.write(diff.patch)
         sys.stdout.buffer.flush()
@@ -55,15 +53,6 @@ def show_diff(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
         print_note(f"Job {diff.job.job_id[:SHORT_ID]} has changed nothing")
     for note in diff.notes:
         print_note(note)
-
-
-def _coloured(patch: bytes) -> Text:
-    """Colour a patch as git does, with its control characters escaped."""
-    text, is_header = Text(), True
-    for line in plain(patch.decode(errors="replace").replace("\r\n", "\n")).splitlines(keepends=True):
-        is_header = line.startswith("diff --git ") or (is_header and not line.startswith("@@"))
-        text.append(line, "bold" if is_header else _HUNK_STYLES.get(line[0], ""))
-    return text
 
 
 def apply_job(

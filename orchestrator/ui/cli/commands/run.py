@@ -1,5 +1,6 @@
 """`convoy run` and `convoy submit`."""
 
+import asyncio
 from pathlib import Path
 from typing import Annotated
 
@@ -10,16 +11,17 @@ from rich.console import Console
 from codeconvoy.orchestrator.actions.project.terminal import is_interactive
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.ui.cli.arguments import (
     UncommittedOption,
 )
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, spec_of_arguments, spec_of_file
 from codeconvoy.orchestrator.ui.cli.running import checked_preview, run_spec, submit_detached
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+from codeconvoy.schemas.job.campaign.goals import title_of
 
 PATHS_SHOWN = 20
 JobFile = Annotated[Path, typer.Argument(metavar="JOB.yaml", help="The job file.", show_default=False)]
@@ -47,11 +49,15 @@ def run(
     ```sh
     convoy run job.yaml --budget 5
     convoy run --agent claude-code "Add type hints to storage" "Fix test_retry"
+    convoy run --until "mypy --strict src" --budget 200 "Add the missing types"
     convoy run --agent claude-code --issue 12 --issue 15 --pr
     ```
     """
     with naming_options(options, has_job_file=not are_goals(what or (), options)):
         spec = spec_of_arguments(what or (), options, load_settings().cache)
+        if options.is_dry_run:
+            _show_preview(checked_preview(spec), options.output)
+            return
         if options.is_detached:
             submit_detached(spec, options.output)
             return
@@ -87,6 +93,9 @@ def submit_job(
 
 
 def _show_preview(looked: Preview, output: Output) -> None:
+    if looked.spec.until:
+        _show_survey(looked, output)
+        return
     if output is Output.JSON:
         print_json(
             {
@@ -112,6 +121,30 @@ def _show_preview(looked: Preview, output: Output) -> None:
     _show_some(console, [spec_line(task, looked.spec.goal) for task in looked.tasks])
     _show_some(console, [f"{plain(path)}: does not exist yet" for path in looked.absent])
     _show_some(console, [f"{plain(skip.path)}: skipped: {plain(skip.reason)}" for skip in looked.skipped])
+    console.print("Nothing was submitted.")
+
+
+def _show_survey(looked: Preview, output: Output) -> None:
+    from codeconvoy.orchestrator.actions.project.survey import survey  # slow to import
+
+    spec = looked.spec
+    stderr().print(plain(f"Running `{spec.until}` in the sandbox…"))
+    found = asyncio.run(survey(spec, load_settings()))
+    if output is Output.JSON:
+        tasks = [
+            {"title": title_of(one), "problems": one.problems, "equal": one.equal} for one in found.shares
+        ]
+        about = {"repository": spec.repository, "commit": looked.commit, "workspace": spec.workspace}
+        print_json({**about, "problems": found.problems, "is_partial": found.is_partial, "tasks": tasks})
+        return
+    console, files = stdout(), {problem.path for problem in found.problems}
+    console.print(plain(f"repository  {spec.repository} at {looked.commit[:12]}"))
+    hidden = "; the finder has stopped early, and may hide more" * found.is_partial
+    console.print(f"problems    {len(found.problems):,}, in {counted(len(files), 'file')}{hidden}")
+    _show_some(console, [plain(str(problem)) for problem in found.problems])
+    later = "; more if equal messages have no common cause" * any(one.equal for one in found.shares)
+    console.print(f"tasks       {len(found.shares):,}, by {', '.join(spec.pipeline.generate)}{later}")
+    _show_some(console, [plain(title_of(share)) for share in found.shares])
     console.print("Nothing was submitted.")
 
 

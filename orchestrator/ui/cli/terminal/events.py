@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, short_line
+from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes
 from codeconvoy.orchestrator.ui.cli.terminal.requests import requests_of
@@ -25,7 +26,7 @@ from codeconvoy.schemas.job.state import (
     TaskStatus,
 )
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.results import Checked, Planned
+from codeconvoy.schemas.results import Checked, Found, Planned
 
 _RESOLVING = {
     Strategy.THREE_WAY: "git merges it",
@@ -52,6 +53,9 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
         yield from _preflight_changes(before.tasks.get(task_id) if before else None, state)
     yield from _prepare_runs(before, after)
     yield from _pauses(before, after)
+    is_recounted = after.campaign.curve[-1:] != (before.campaign.curve[-1:] if before else ())
+    if is_recounted and (campaign := view.campaign) is not None:
+        yield ", ".join((count_line(campaign), *outlook(campaign)))
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {short_line(reason)}"
@@ -154,7 +158,11 @@ def _order_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
 
 def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
     new = task.state
-    is_quiet = new.task.role in (GIT_ROLE, MERGE_ROLE) or is_preflight(new.task.work)
+    is_quiet = (
+        new.task.role in (GIT_ROLE, MERGE_ROLE)
+        or is_preflight(new.task.work)
+        or isinstance(new.result, Found)
+    )
     if is_quiet and new.status is TaskStatus.DONE:
         return
     what = f"{new.task.role} {plain(label_of(new))}".rstrip()

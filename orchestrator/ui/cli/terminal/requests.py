@@ -8,12 +8,14 @@ from rich.console import Console
 from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
+from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.views.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.sentences import sentence
 from codeconvoy.orchestrator.views.titles import short_goal, subject_of
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import TaskStatus
 
 _INDENT = "  "
@@ -42,6 +44,11 @@ class Request:
 def requests_of(view: JobView) -> list[Request]:
     """Return what a job waits for its user to do."""
     found = list(map(request_of_decision, view.decisions))
+    if (campaign := view.campaign) is not None and campaign.pilot is Pilot.WAITING:
+        job, status = view.job.job_id[:SHORT_ID], ", ".join((count_line(campaign), *outlook(campaign)))
+        diff = f"convoy diff {job}"
+        commands = (f'{diff}, and convoy tell {job} "RULE"', f"convoy approve {job}, or convoy cancel {job}")
+        found.append(Request("The pilot is done, and the campaign waits for you", (status,), commands, diff))
     for task_id, state in view.job.tasks.items():
         if state.status is TaskStatus.ASKING and (question := state.question) is not None:
             task, text = task_id[:SHORT_ID], tuple(filter(None, (question.preamble, question.text)))

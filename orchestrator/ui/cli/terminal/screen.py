@@ -7,6 +7,7 @@ from rich.cells import cell_len
 from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line, told_apart
 from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_flaky, describe_red
 from codeconvoy.orchestrator.ui.cli.terminal.requests import request_lines, requests_of
@@ -65,7 +66,9 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int) -> 
         parts.append(
             Text(job.status, {JobStatus.SUCCEEDED: "green", JobStatus.ENDING: ""}.get(job.status, "red"))
         )
-    if goals:
+    if (campaign := view.campaign) is not None:
+        parts.append(Text(count_line(campaign)))
+    elif goals:
         word = "done" if counts[GoalState.DONE] else "landed"
         parts.append(Text(f"{counts[GoalState.LANDED] + counts[GoalState.DONE]} of {len(goals)} {word}"))
     if counts[GoalState.FAILED]:
@@ -92,6 +95,8 @@ def _clock(seconds: float) -> str:
 
 def _job_lines(view: JobView) -> Iterator[Text]:
     """Yield the lines about the job as a whole."""
+    if (campaign := view.campaign) is not None and (parts := outlook(campaign)):
+        yield Text(f"  {' · '.join(parts)}")
     if view.job.ended:
         return
     for state in view.job.tasks.values():

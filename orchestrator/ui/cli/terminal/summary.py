@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterator
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, duration, plain, short_line
+from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_summary
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
@@ -45,12 +46,14 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
         yield "plan", f"stored; `convoy plan --job {job.job_id[:SHORT_ID]}` writes a copy"
     else:
         yield from _results(view)
+    if (campaign := view.campaign) is not None:
+        yield from campaign_summary(campaign, job.job_id)
     for state in view.weakening_tasks:
         yield "weakened", plain(f"by {subject_of(state.task)}")
-        yield from (("", plain(line)) for line in describe_findings(state.weakened))
+        yield from (("", plain(line)) for line in describe_findings(state.weakened_tests))
     yield from gate_summary(view)
     for task in view.tasks:
-        if task.answer:
+        if task.answer and campaign is None:  # those of a campaign explain what has resisted
             yield "answer", f"{plain(subject_of(task.state.task))}: {plain(task.answer)}"
         if task.state.question is not None and task.state.question.preamble:
             yield "wrote", plain(task.state.question.preamble)

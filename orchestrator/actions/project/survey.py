@@ -1,0 +1,43 @@
+"""Shows what a campaign would do: runs its finder without a fleet, and cuts the problems into tasks."""
+
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.actions.project.local_commands import local_tree
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas.campaign_records import Demand, Share
+from codeconvoy.schemas.errors import BadInput, UnreadableFinder
+from codeconvoy.schemas.job.campaign.tasks import finder_of
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.roles.sandboxes import preparations_of
+from codeconvoy.workers.tasks.checks.finder.runner import SandboxFinders
+from codeconvoy.workers.tasks.checks.finder.sharing import share_out
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The problems at a job's ref, and the tasks that they would make."""
+
+    problems: list[Problem]
+    shares: list[Share]
+    """In the order of their start. More follow if equal messages turn out to have no common cause."""
+    is_partial: bool
+    """The finder has stopped early, so it may hide further problems."""
+
+
+async def survey(spec: JobSpec, settings: Settings) -> Survey:
+    """Run a campaign's finder in the sandbox that a worker of this machine would give it.
+
+    Raises:
+        BadInput: the finder has crashed, or its output can't be read.
+        Unavailable: there is no sandbox.
+    """
+    finders = SandboxFinders(preparations_of(settings.for_workers()))
+    tree = local_tree(settings, spec.repository, spec.ref)
+    try:
+        census = await finders.count(finder_of(spec), tree, spec.round_seconds * 2 / 3, CommandLog())
+    except UnreadableFinder as error:
+        raise BadInput("until", error.reason, error.remedy) from error
+    problems = [one.problem for one in census.problems]
+    return Survey(problems, list(share_out(census, Demand())), census.is_partial)

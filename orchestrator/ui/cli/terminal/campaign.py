@@ -1,0 +1,52 @@
+"""Formats a campaign: its count, its cost and forecast, and what has resisted or was silenced."""
+
+from collections.abc import Iterator
+from itertools import groupby
+
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain, short_line
+from codeconvoy.orchestrator.views.campaign import CampaignView
+from codeconvoy.orchestrator.views.cost import cents
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.campaign.goals import count_of, describe_left
+
+SHOWN = 10
+"""The resisting problems, and the silenced places, that a summary names."""
+
+
+def count_line(campaign: CampaignView) -> str:
+    """Describe the count, such as `412 of 1,200 problems left`."""
+    return describe_left(campaign.start, campaign.left) if campaign.is_counted else "listing the problems"
+
+
+def outlook(campaign: CampaignView) -> list[str]:
+    """Return the cost for each problem, the forecast, and the counts that qualify them, as far as known."""
+    parts = []
+    if campaign.usd_per_problem:
+        parts.append(f"{dollars(campaign.usd_per_problem)} a problem")
+    if (forecast := campaign.forecast) is not None:
+        money = f"{cents(forecast.usd)} and " if forecast.usd else ""
+        parts.append(f"about {money}{duration(forecast.seconds)} for the rest")
+    if campaign.resisting:
+        parts.append(f"{campaign.resisting:,} resisting")
+    if silenced := campaign.silenced_count:
+        parts.append(f"{silenced:,} silenced")
+    return parts
+
+
+def campaign_summary(campaign: CampaignView, job_id: str) -> Iterator[tuple[str, str]]:
+    """Yield the rows of an ended campaign's summary."""
+    if not campaign.is_counted:
+        return
+    yield "problems", ", ".join((count_line(campaign), *outlook(campaign)))
+    for (task_id, reason), same in groupby(campaign.resisted[:SHOWN], lambda one: (one.task_id, one.reason)):
+        yield "resisted", f"in task {task_id[:SHORT_ID]}: {short_line(reason)}"
+        yield from (("", plain(str(one.problem))) for one in same)
+    if (more := campaign.resisting - min(SHOWN, len(campaign.resisted))) > 0:
+        yield "", plain(f"and {more:,} more, which `{campaign.finder}` lists on the branch")
+    if campaign.silenced:
+        yield "silenced", f"in {count_of(campaign.silenced_count, 'place')}, instead of a fix"
+        findings = [one.finding for one in campaign.silenced[:SHOWN]]
+        yield from (("", plain(line)) for line in describe_findings(findings))
+    if len(campaign.silenced) > SHOWN:
+        yield "", f"and more: convoy watch {job_id[:SHORT_ID]} -o json"

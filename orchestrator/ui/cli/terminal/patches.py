@@ -1,0 +1,16 @@
+"""Formats patches for a terminal."""
+
+from rich.text import Text
+
+from codeconvoy.orchestrator.fleet.wording import plain
+
+_HUNK_STYLES = {"+": "green", "-": "red", "@": "cyan"}
+
+
+def coloured(patch: bytes) -> Text:
+    """Colour a patch as git does, with its control characters escaped."""
+    text, is_header = Text(), True
+    for line in plain(patch.decode(errors="replace").replace("\r\n", "\n")).splitlines(keepends=True):
+        is_header = line.startswith("diff --git ") or (is_header and not line.startswith("@@"))
+        text.append(line, "bold" if is_header else _HUNK_STYLES.get(line[0], ""))
+    return text

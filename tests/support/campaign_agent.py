@@ -1,0 +1,78 @@
+"""Scripted agents for campaigns whose finder is `ruff check`. The task comes on stdin.
+
+    python campaign_agent.py fixer|silencer|breaker
+
+Each works on the listed problems only, and ignores all feedback. The fixer applies ruff's own fixes, the
+silencer appends `noqa`, and the breaker fixes them but also makes the package fail when it is imported.
+"""
+
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+Finding = dict[str, Any]
+
+
+def listed_findings(task: str) -> list[Finding]:
+    """Return ruff's present finding for each listed problem: the nearest one of its rule."""
+    finder = re.search(r"`(ruff check [^`]*)`", task)
+    listed = re.findall(r"^- (\S+?):(\d+): (\w+)", task, re.MULTILINE)
+    if finder is None or not listed:
+        return []
+    options = [word for word in finder[1].split() if word.startswith("--") and "output-format" not in word]
+    argv = ["ruff", "check", *options, "--no-cache", "--output-format=json", *{path for path, _, _ in listed}]
+    present, chosen = json.loads(subprocess.run(argv, capture_output=True, check=False).stdout), []
+    for path, line, code in listed:
+        same = [one for one in present if one["code"] == code and one["filename"].endswith(f"/{path}")]
+        if same:
+            chosen.append(min(same, key=lambda one: abs(one["location"]["row"] - int(line))))
+            present.remove(chosen[-1])
+    return chosen
+
+
+def fixed(text: str, findings: list[Finding]) -> str:
+    """Apply the fixes from the bottom up. One that overlaps another is left out."""
+    starts = [0, *(match.end() for match in re.finditer("\n", text))]
+
+    def span(edit: Finding) -> tuple[int, int, str]:
+        start, end = (
+            starts[at["row"] - 1] + at["column"] - 1 for at in (edit["location"], edit["end_location"])
+        )
+        return start, end, edit["content"]
+
+    limit = len(text) + 1
+    fixes = (sorted(map(span, one["fix"]["edits"]), reverse=True) for one in findings if one["fix"])
+    for edits in sorted(fixes, reverse=True):
+        if edits[0][1] < limit:
+            for start, end, content in edits:
+                text, limit = text[:start] + content + text[end:], start
+    return text
+
+
+def silenced(text: str, findings: list[Finding]) -> str:
+    lines = text.split("\n")
+    for row in {one["noqa_row"] for one in findings}:
+        lines[row - 1] += "  # noqa"
+    return "\n".join(lines)
+
+
+def main(kind: str) -> None:
+    task = sys.stdin.read()
+    has_edits = subprocess.run(["git", "diff", "--quiet", "HEAD"], check=False).returncode
+    if has_edits and "<<<<<<<" not in subprocess.check_output(["git", "diff", "HEAD"], text=True):
+        print("REASON: I know better")
+        return
+    subprocess.run(["git", "checkout", "-q", "HEAD", "--", "."], check=True)
+    findings = listed_findings(task)
+    for name in {one["filename"] for one in findings}:
+        path, own = Path(name), [one for one in findings if one["filename"] == name]
+        text = (silenced if kind == "silencer" else fixed)(path.read_text(), own)
+        path.write_text(text + 'raise ImportError("broken")\n' * (kind == "breaker"))
+    print("Done" if findings else "NOTHING TO DO: they are gone")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

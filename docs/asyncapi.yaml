@@ -31,6 +31,7 @@ channels:
           - $ref: '#/components/schemas/CancelCommand'
           - $ref: '#/components/schemas/RetryCommand'
           - $ref: '#/components/schemas/RuleCommand'
+          - $ref: '#/components/schemas/ProceedCommand'
         bindings:
           kafka:
             key:
@@ -885,6 +886,27 @@ components:
           type: string
           default: merger
       required: []
+      additionalProperties: false
+    ProceedCommand:
+      title: ProceedCommand
+      description: Let a campaign go on after its pilot.
+      type: object
+      properties:
+        command:
+          enum:
+          - proceed
+        job_id:
+          type: string
+          maxLength: 100
+          minLength: 1
+        by:
+          type: string
+          maxLength: 200
+          minLength: 1
+          default: unknown
+      required:
+      - command
+      - job_id
       additionalProperties: false
     PullRequestSpec:
       title: PullRequestSpec

@@ -7,6 +7,7 @@ import msgspec
 from codeconvoy.schemas.job_facts import (
     CommandAction,
     MessageSent,
+    PilotApproved,
     ResumeRequested,
     RuleAdded,
     StopRequested,
@@ -72,8 +73,19 @@ class RuleCommand(_Command, frozen=True, kw_only=True, tag="rule"):
     text: str
 
 
+class ProceedCommand(_Command, frozen=True, kw_only=True, tag="proceed"):
+    """Let a campaign go on after its pilot."""
+
+
 TaskCommand = (
-    TellCommand | AnswerCommand | ApproveCommand | RejectCommand | CancelCommand | RetryCommand | RuleCommand
+    TellCommand
+    | AnswerCommand
+    | ApproveCommand
+    | RejectCommand
+    | CancelCommand
+    | RetryCommand
+    | RuleCommand
+    | ProceedCommand
 )
 
 
@@ -90,6 +102,8 @@ def action_of(command: TaskCommand) -> CommandAction:
             return ResumeRequested(task_id=command.task_id, by=by)
         case RuleCommand():
             return RuleAdded(text=command.text, by=by)
+        case ProceedCommand():
+            return PilotApproved(by=by)
         case _:
             question = command.question if isinstance(command, AnswerCommand) else 0
             return MessageSent(task_id=command.task_id, text=command.text, by=by, question=question)

@@ -290,7 +290,13 @@ class RuleAdded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     by: str
 
 
-CommandAction = MessageSent | VoteCast | StopRequested | ResumeRequested | RuleAdded
+class PilotApproved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PilotApproved"):
+    """A person lets a campaign go on after its pilot."""
+
+    by: str
+
+
+CommandAction = MessageSent | VoteCast | StopRequested | ResumeRequested | RuleAdded | PilotApproved
 
 
 class CommandSubmitted(
@@ -325,12 +331,6 @@ class WorkPaused(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codec
     reason: str
     seconds: int
     """The length of the pause from now on. If the wait lasts longer, the worker reports it again."""
-
-
-class PilotApproved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.PilotApproved"):
-    """A person lets a campaign go on after its pilot."""
-
-    by: str
 
 
 FactPayload = (

@@ -1,4 +1,4 @@
-"""Decides a split vote in the name of a person."""
+"""Decides a split vote, or approves a pilot, in the name of a person."""
 
 import asyncio
 import os
@@ -8,7 +8,7 @@ from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.views.decisions import OpenDecision, decision_of
-from codeconvoy.schemas.commands import ApproveCommand, RejectCommand
+from codeconvoy.schemas.commands import ApproveCommand, ProceedCommand, RejectCommand
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.voting import MAX_VOTER_CHARS
 from codeconvoy.workers.git.identity import read_user
@@ -37,3 +37,13 @@ def _voter_name(repository: str) -> str:
     user = read_user(Path(repository if os.path.isdir(repository) else "."))
     name = f"{user.name} <{user.email}>" if user else ""
     return name if 0 < len(name) <= MAX_VOTER_CHARS and name.isprintable() else user_name()
+
+
+async def approve_pilot(fleet: Fleet, job_id: str) -> None:
+    """Let a campaign go on after its pilot, and wait until its job has taken that.
+
+    Raises:
+        BadInput: the job has no pilot, or has ended.
+        Unavailable: no orchestrator answers.
+    """
+    await send_command(fleet, ProceedCommand(job_id=job_id, by=user_name()))

@@ -11,8 +11,8 @@ from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 _FIELDS = (
-    "Give command (tell, answer, approve, reject, cancel, retry or rule), job_id, task_id and text; "
-    "an answer also has question, a retry no text, and a rule no task_id"
+    "Give command (tell, answer, approve, reject, cancel, retry, rule or proceed), job_id, task_id and text; "
+    "an answer also has question, a retry no text, a rule no task_id, and proceed neither"
 )
 
 

@@ -5,6 +5,8 @@ from msgspec.structs import replace
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.campaign.tasks import approve_pilot
 from codeconvoy.schemas.job.follow_up import follow_up
 from codeconvoy.schemas.job.resuming import resume_task
 from codeconvoy.schemas.job.review_held import advance_held
@@ -18,6 +20,7 @@ from codeconvoy.schemas.job_facts import (
     CommandSubmitted,
     JobStatus,
     MessageSent,
+    PilotApproved,
     ResumeRequested,
     RuleAdded,
     StopRequested,
@@ -51,6 +54,11 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
         if all(rule.text != action.text for rule in step.job.rules):  # else it is a repetition
             _check_running(step.job, "Continue it with `convoy retry`, and add the rule then")
             on_rule(step, action)
+        return AnswerSubmission(submission, None)
+    if isinstance(action, PilotApproved):
+        if step.job.campaign.pilot is not Pilot.APPROVED:  # else it is a repetition
+            _check_running(step.job, "Continue it with `convoy retry`")
+            approve_pilot(step)
         return AnswerSubmission(submission, None)
     state = _find_task(step, action.task_id)
     key = ids.job_id(submission.key, submission.partition, submission.offset)

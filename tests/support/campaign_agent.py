@@ -16,15 +16,17 @@ from typing import Any
 Finding = dict[str, Any]
 
 
+def findings_in(paths: set[str], task: str) -> list[Finding]:
+    finder = re.findall(r"`ruff check ([^`]*)`", task)[0]
+    options = [word for word in finder.split() if word.startswith("--")]
+    argv = ["ruff", "check", *options, "--no-cache", "--output-format=json", *paths]
+    return list(json.loads(subprocess.run(argv, capture_output=True, check=False).stdout))
+
+
 def listed_findings(task: str) -> list[Finding]:
     """Return ruff's present finding for each listed problem: the nearest one of its rule."""
-    finder = re.search(r"`(ruff check [^`]*)`", task)
     listed = re.findall(r"^- (\S+?):(\d+): (\w+)", task, re.MULTILINE)
-    if finder is None or not listed:
-        return []
-    options = [word for word in finder[1].split() if word.startswith("--") and "output-format" not in word]
-    argv = ["ruff", "check", *options, "--no-cache", "--output-format=json", *{path for path, _, _ in listed}]
-    present, chosen = json.loads(subprocess.run(argv, capture_output=True, check=False).stdout), []
+    present, chosen = findings_in({path for path, _, _ in listed}, task) if listed else [], []
     for path, line, code in listed:
         same = [one for one in present if one["code"] == code and one["filename"].endswith(f"/{path}")]
         if same:
@@ -69,8 +71,14 @@ def main(kind: str) -> None:
     findings = listed_findings(task)
     for name in {one["filename"] for one in findings}:
         path, own = Path(name), [one for one in findings if one["filename"] == name]
-        text = (silenced if kind == "silencer" else fixed)(path.read_text(), own)
-        path.write_text(text + 'raise ImportError("broken")\n' * (kind == "breaker"))
+        before = path.read_text()
+        path.write_text((silenced if kind == "silencer" else fixed)(before, own))
+        for _ in range(2):  # a fix may cause another finding
+            lines, old = path.read_text().split("\n"), set(before.split("\n"))
+            new = [one for one in findings_in({name}, task) if lines[one["location"]["row"] - 1] not in old]
+            path.write_text(fixed(path.read_text(), new))
+        if kind == "breaker":
+            path.write_text(f"{path.read_text()}raise ImportError\n")
     print("Done" if findings else "NOTHING TO DO: they are gone")
 
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.campaign_records import Attempt, Demand, Finder, Quota, Share
+from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.campaign.goals import count_of, goal_of
 from codeconvoy.schemas.job.campaign.progress import (
     Campaign,
@@ -70,12 +71,16 @@ def run_campaign(step: Step) -> None:
         step.restart_deadline()
 
 
-def on_pilot_approved(step: Step) -> None:
-    """Go on after the pilot. An early approval saves the wait."""
-    campaign = step.job.campaign
-    if step.spec.pilot and campaign.pilot is not Pilot.APPROVED and step.job.ends_as is None:
-        step.change(campaign=campaign.updated(pilot=Pilot.APPROVED))
-        step.restart_deadline()
+def approve_pilot(step: Step) -> None:
+    """Go on after the pilot. An early approval saves the wait.
+
+    Raises:
+        BadInput: the job has no pilot.
+    """
+    if not step.spec.pilot:
+        raise BadInput("job_id", "the job has no pilot", "To decide a split vote, give the id of its task")
+    step.change(campaign=step.job.campaign.updated(pilot=Pilot.APPROVED))
+    step.restart_deadline()
 
 
 def on_found(step: Step, state: TaskState, found: Found) -> None:

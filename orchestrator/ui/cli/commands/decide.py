@@ -1,17 +1,19 @@
-"""`convoy approve` and `convoy reject`: a person decides a split vote."""
+"""`convoy approve` and `convoy reject`: a person decides a split vote, or approves a pilot."""
 
 from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.vote import cast_vote
+from codeconvoy.orchestrator.actions.vote import approve_pilot, cast_vote
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId
 from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
 from codeconvoy.orchestrator.views.decisions import OpenDecision
-from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_task
+from codeconvoy.orchestrator.views.lookup import UNDECIDED, find_job_or_task, find_task
 from codeconvoy.orchestrator.views.titles import short_goal
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.campaign.progress import Pilot
 
 Comment = Annotated[
     str, typer.Argument(help="Your reason, which is stored with the vote.", show_default=False)
@@ -21,7 +23,8 @@ Comment = Annotated[
 def approve(task: TaskId = None, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
     """Accept a change after a split vote, or a new version of one that you have rejected.
 
-    `convoy task show TASK` shows the votes, and with `--diff` the change.
+    `convoy task show TASK` shows the votes, and with `--diff` the change. With the id of a campaign, let it
+    go on after its pilot.
 
     ```sh
     convoy approve
@@ -47,13 +50,36 @@ def _decide(task: str | None, approved: bool, comment: str, output: Output) -> N
     if task is not None and not comment and len(task.split()) > 1:  # no id has a space
         comment, task = task, None
 
-    async def work(fleet: Fleet) -> OpenDecision:
+    async def work(fleet: Fleet) -> OpenDecision | str:
+        if approved and (job_id := await _campaign_with_pilot(fleet, task)):
+            if comment:
+                raise BadInput(
+                    "COMMENT", "a pilot takes none", f'Give a rule: convoy tell {job_id[:SHORT_ID]} "RULE"'
+                )
+            await approve_pilot(fleet, job_id)
+            return job_id
         job, state = await find_task(fleet.jobs(), task, UNDECIDED)
         return await cast_vote(fleet, job, state, approved=approved, comment=comment)
 
     decided = with_fleet(work, writes=True)
-    if output is Output.JSON:
+    if isinstance(decided, str) and output is Output.JSON:
+        print_json({"job_id": decided, "task_id": "", "approved": True})
+    elif isinstance(decided, str):
+        stdout().print(f"Approved the pilot of job {decided[:SHORT_ID]}")
+    elif output is Output.JSON:
         print_json({"job_id": decided.job_id, "task_id": decided.task_id, "approved": approved})
     else:
         subject = plain(decided.path or short_goal(decided.goal))
         stdout().print(f"{'Approved' if approved else 'Rejected'}: {subject}", soft_wrap=True)
+
+
+async def _campaign_with_pilot(fleet: Fleet, wanted: str | None) -> str:
+    """Return the id of the named job if it has a pilot, or that of the latest job if its pilot waits."""
+    try:
+        job, state = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
+    except BadInput:  # the search for a task reports it
+        return ""
+    is_meant = (
+        job.campaign.pilot is Pilot.WAITING if wanted is None else job.spec is not None and job.spec.pilot > 0
+    )
+    return job.job_id if is_meant and state is None else ""

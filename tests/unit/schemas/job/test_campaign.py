@@ -7,12 +7,13 @@ import msgspec
 import pytest
 
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
-from codeconvoy.orchestrator.views.campaign import campaign_of
-from codeconvoy.schemas.answers import AnswerKind
-from codeconvoy.schemas.events import Strategy
+from codeconvoy.orchestrator.views.campaign import Forecast, campaign_of
+from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
-from codeconvoy.schemas.job.campaign.progress import MAX_POINTS, CountPoint, with_point
-from codeconvoy.schemas.job_facts import JobStatus, MessageSent
+from codeconvoy.schemas.job.campaign.progress import MAX_POINTS, CountPoint, Pilot, with_point
+from codeconvoy.schemas.job_facts import JobStatus, MessageSent, PilotApproved, RoundAnswered, RuleAdded
+from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import FindWork
@@ -199,6 +200,61 @@ def test_a_follow_up_of_a_finished_task_owes_no_fix():
     cast(world, MessageSent(task_id=done.task_id, text="add a comment", by="me"))
     (again,) = (task for task in world.agents if task.task_id == done.task_id)
     assert done.terms.quota.claims and not again.terms.quota.claims
+
+
+def piloted(**fields):
+    world = CampaignWorld(problems_in(23, 20), pilot=3, parallel=10, **fields)
+    world.serve()
+    assert len(world.agents) == 3
+    world.now += 60_000
+    for task in world.agents:
+        world.problems = [one for one in world.problems if one not in world.given(task)]
+        landed = Answer(kind=AnswerKind.LANDED, change=world.changes + 1)
+        world.changes += 1
+        world.say(
+            RoundAnswered(
+                task_id=task.task_id,
+                round=1,
+                answer=landed,
+                result=Worked(),
+                changed=("a.py",),
+                usage=Usage(cost_usd=1.0),
+            )
+        )
+    world.serve()
+    return world
+
+
+def test_a_pilot_publishes_its_work_forecasts_the_rest_and_waits_for_approval():
+    world = piloted()
+    view = campaign_of(world.state)
+    assert (view.pilot, world.doing(), world.proposed, world.state.published.change) == (
+        Pilot.WAITING,
+        [],
+        [],
+        3,
+    )
+    assert (view.left, view.usd_per_problem, view.forecast) == (400, 0.05, Forecast(usd=20.0, seconds=120.0))
+    cast(world, RuleAdded(text="Prefer generics", by="me"))
+    cast(world, PilotApproved(by="me"))
+    world.serve()
+    assert [[one.text for one in task.messages] for task in world.agents] == [["Prefer generics"]] * 10
+
+
+def test_a_pilot_that_nobody_approves_ends_and_its_retry_has_none():
+    world = piloted(deadline_seconds=CAMPAIGN_SECONDS)
+    world.pass_deadline()
+    assert world.now < 2 * 86_400_000
+    world.closes()
+    world.serve()
+    world.ended(JobStatus.PARTIAL, "400 of 460 problems left; nobody approved the pilot")
+    assert Leftovers(world.state, world.state.spec, {}, (), ()).plan().pilot == 0
+
+
+def test_a_pilot_that_leaves_nothing_waits_for_nobody():
+    world = CampaignWorld(problems_in(2, 20), pilot=3)
+    world.play(world.fixes)
+    world.ended(JobStatus.SUCCEEDED)
 
 
 def test_what_a_fact_stores_does_not_grow_with_the_finished_tasks():

@@ -40,6 +40,7 @@ nav:
   - Guides:
       - Run jobs:
           - guides/team.md
+          - guides/campaigns.md
           - guides/gate.md
           - guides/weakened-tests.md
           - guides/conflicts.md

@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.hosting.processes.stop_signals import terminating
 from codeconvoy.schemas.errors import ConvoyError
 from tests.bench import (
     board,
+    campaign,
     coding_agents,
     crowd,
     failover,
@@ -41,6 +42,7 @@ Measure = Callable[[Ground], Iterator[Figure]]
 ALL: Mapping[str, Measure] = {
     "agents": coding_agents.measure,
     "crowd": crowd.measure,
+    "campaign": campaign.measure,
     "scaling": scaling.measure,
     "gate": gate.measure,
     "runs": gate.measure_runs,

@@ -23,10 +23,10 @@ from codeconvoy.workers.agents.coding.messages import NUDGE
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.runtime.projection.protocol import Snapshot
 from tests.support.agent_jobs import CALC, FILES, KEY, Place
-from tests.support.agent_model import Held, editor, prompts_in, results
+from tests.support.agent_model import Held, editor, perform, prompts_in, results
 from tests.support.coding_agents import installed_agents
 from tests.support.fleets import CORE, Fleet, unique_prefix, until
-from tests.support.git_repos import git
+from tests.support.git_repos import git, repository
 from tests.support.llm_server import Asked, Fault, ModelServer, status
 from tests.support.llm_shapes import Said, ToolCall
 from tests.support.services import erase_prefix
@@ -629,3 +629,20 @@ def test_questions_of_an_ended_job_are_answered_by_json_and_left_to_a_retry(plac
     assert [both.count(word) for word in (b"draft", b"blue", b"Nobody has answered")] == [2, 1, 1]
     report = fleet.audit()
     assert report.clean, report.as_json()
+
+
+def test_claude_code_works_through_a_campaign_within_its_budget(place: Place) -> None:
+    def fixer(asked: Asked) -> Said:
+        paths = dict.fromkeys(re.findall(r"^- (\w+\.py):\d+:", prompts_in(asked), re.MULTILINE))
+        return perform(
+            asked,
+            "\n".join(f'In /checkout/{path} replace "import requests" with "import httpx"' for path in paths),
+        )
+
+    place.server.model = fixer
+    repository(place.directory / "repo", {f"m{n}.py": b"import requests\n" for n in range(7)})
+    fields = {"goal": "Use httpx", "until": "git grep -n 'import requests'", "budget": {"usd": 20}}
+    ended = place.fleet.run_job(place.job(**fields) | {"pipeline": {"generate": ["claude-code"]}})
+    assert (ended["status"], ended["commits"]) == ("succeeded", 2), (ended, place.fleet.logs())
+    assert set(place.files(ended["branch"]).values()) == {b"import httpx\n"}
+    assert ended["campaign"]["usd_per_problem"] == pytest.approx(ended["spent"]["usd"] / 7) != 0

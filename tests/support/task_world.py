@@ -8,6 +8,7 @@ from typing import Any, cast
 import msgspec
 
 from codeconvoy.schemas.answers import Answer
+from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.events import Consistency, Entry, Mode, Strategy
 from codeconvoy.schemas.gate_records import GateSettings
@@ -97,6 +98,7 @@ class TaskWorld:
         *,
         consistency: Consistency = Consistency.EVENTUAL,
         is_gated: bool = False,
+        quota: Quota | None = None,
         **fields: object,
     ) -> Verdict:
         """Propose new contents, made on a snapshot (by default the newest)."""
@@ -105,7 +107,7 @@ class TaskWorld:
         made = Proposed(
             snapshot=at,
             edits=edits,
-            terms=Terms(strategies=strategies, consistency=consistency, is_gated=is_gated),
+            terms=Terms(strategies=strategies, consistency=consistency, is_gated=is_gated, quota=quota),
             result=Worked(),
             role="r",
             **fields,  # type: ignore[arg-type]

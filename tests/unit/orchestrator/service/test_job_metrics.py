@@ -13,6 +13,7 @@ from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
 from codeconvoy.schemas.job_spec import Budget, Pipeline
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import EditWork
+from tests.support.campaign_world import CampaignWorld, problems_in
 from tests.support.job_world import EDITS_ONLY, JOB, JobWorld, spec
 
 PARTITION = 3
@@ -125,3 +126,18 @@ def test_a_job_whose_budget_is_nearly_used_up_is_shown() -> None:
     world.ends(JobStatus.CANCELLED)
     of.store()
     assert of("jobs_nearly_out_of_budget") == 0
+
+
+def test_the_problems_of_a_campaign_are_shown_while_it_runs() -> None:
+    world = CampaignWorld(problems_in(3, 20))
+    watched = Watched(world)
+    world.serve()
+    world.fixes(world.agents[0])
+    world.serve()
+    watched.store()
+    assert watched("campaign_problems") == 40
+    world.cancel()
+    world.answer_voids()
+    world.ends(JobStatus.CANCELLED)
+    watched.store()
+    assert watched("campaign_problems") == 0

@@ -218,7 +218,15 @@ def piloted(**fields):
                 answer=landed,
                 result=Worked(),
                 changed=("a.py",),
-                usage=Usage(cost_usd=1.0),
+                usage=Usage(
+                    provider="p",
+                    model="m",
+                    tokens_in=1,
+                    tokens_cached=0,
+                    tokens_out=1,
+                    cost_usd=1.0,
+                    prompt_sha256="",
+                ),
             )
         )
     world.serve()

@@ -1,0 +1,157 @@
+"""Campaigns in a real fleet, with careless agents. Plain git and the finder itself judge the branch."""
+
+import json
+import subprocess
+import sys
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from codeconvoy.orchestrator.actions.requests import request
+from codeconvoy.orchestrator.fleet.client import write
+from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
+from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from tests.support import campaign_agent
+from tests.support.daily_jobs import texts_of
+from tests.support.fleets import CORE, Fleet, unique_prefix, until
+from tests.support.git_repos import git, repository
+from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
+
+SCRIPT = """#!/bin/sh
+message=$(cat)
+files=$(echo "$message" | sed -n 's/^- \\([a-z0-9]*\\.txt\\).*/\\1/p' | sort -u)
+case "$message" in
+  *"fixes none of its"*) step=NONE ;;
+  *"but adds"*) step=MORE ;;
+  *"forbids hiding"*) step=FORBIDDEN ;;
+  *) step=FIRST ;;
+esac
+export files
+sh -c "$(echo "$message" | sed -n "s/^$step //p" | tail -1)"
+"""
+"""Runs the last line of its task that begins with the word for the latest feedback."""
+KINDS = ("silencer", "breaker", "fixer")
+RUFF = "ruff check --isolated --select=Q000,E713 ."
+GREP = "git grep -n old"
+
+
+@pytest.fixture(scope="module")
+def fleet(kafka, redis_server, tmp_path_factory):
+    folder, prefix = tmp_path_factory.mktemp("agent"), unique_prefix()
+    (folder / "script").write_text(SCRIPT)
+    (folder / "ruffian").write_text(f"#!{sys.executable}\n{Path(campaign_agent.__file__).read_text()}")
+    for path in (folder, *folder.iterdir()):
+        path.chmod(0o755)
+    programs = {"script": [f"{folder}/script"], **{kind: [f"{folder}/ruffian", kind] for kind in KINDS}}
+    roles = "".join(
+        f'[roles.{role}]\nkind = "edit"\nprovider = "agent"\noptions.argv = {json.dumps(argv)}\n'
+        for role, argv in programs.items()
+    )
+    with Fleet(kafka, redis_server, prefix, tmp_path_factory.mktemp("fleet"), roles=roles) as started:
+        started.share(*CORE, *programs)
+        yield started
+        report = started.audit()
+        assert report.clean, report.kept
+    erase_prefix(redis_server, prefix)
+
+
+def campaign(repo, goal, finder=GREP, roles=("script",), **fields):
+    job = {"repository": str(repo), "branch": "result", "goal": goal, "until": finder}
+    return {**job, "pipeline": {"generate": list(roles)}, **fields}
+
+
+def texts(files):
+    return {f"f{n}.txt": "".join(f"old {n} {line}\n" for line in range(20)).encode() for n in range(files)}
+
+
+def test_a_silencer_is_named_a_breaker_lands_nothing_and_no_tip_is_red(fleet, tmp_path):
+    files = {f"m{n}.py": "".join(f"v{i} = 'x'\n" for i in range(20)).encode() for n in range(2)}
+    files["big.py"] = "".join(f"w{i} = not {i} in ()\n\n\n" for i in range(30)).encode()
+    repo, check = repository(tmp_path / "shop", files), "python -B -c 'import m0, m1, big'"
+    git(repo, "config", "core.logAllRefUpdates", "always")
+    job = campaign(repo, "Please the linter", RUFF, KINDS, check=check, parallel=4, max_rounds=1)
+    ended = fleet.run_job(job)
+    assert (ended["status"], ended["campaign"]["start"], ended["campaign"]["left"]) == ("succeeded", 70, 0)
+
+    counts, clone = [], tmp_path / "clone"
+    git(tmp_path, "clone", "-q", str(repo), "clone")
+    for tip in reversed(git(repo, "reflog", "--format=%H", "result").split()):
+        git(clone, "checkout", "-q", tip)
+        subprocess.run(check, shell=True, cwd=clone, check=True)
+        listed = subprocess.run(f"{RUFF} --output-format=json", shell=True, cwd=clone, capture_output=True)
+        counts.append(len(json.loads(listed.stdout)))
+    assert counts[-1] == 0 and all(later <= earlier for earlier, later in pairwise(counts))
+    silenced = "".join(texts_of(repo, "result").values()).count("# noqa")
+    assert silenced and len(ended["campaign"]["silenced"]) == silenced and ended["weakened"] == []
+    assert {one["reason"] for one in ended["campaign"]["silenced"]} == {"I know better"}
+    assert f"silenced  in {silenced} places" in fleet.convoy("watch", ended["job_id"]).out
+
+
+def test_json_without_a_check_and_each_miss_goes_back(fleet, tmp_path):
+    repo = repository(tmp_path / "notes", {"a.txt": b"old\n", "keep.txt": b"kept\n"})
+    goal = (
+        "Renew\nFIRST rm a.txt\nFORBIDDEN echo old > a.txt; echo more >> keep.txt\n"
+        "NONE printf 'old one\\nold two\\n' > a.txt\nMORE echo new > a.txt"
+    )
+    job = json.dumps(campaign(repo, goal, max_rounds=4, forbid_silencing=True)).encode()
+
+    async def submit(connected):
+        record = Outgoing(connected.topics.submissions, "notes", job)
+        return await request(connected, "notes", lambda: write(connected, [record]), WAIT_SECONDS)
+
+    ended = fleet.ended(fleet.ask(submit))
+    assert (ended.status, ended.spec.deadline_seconds) == ("succeeded", CAMPAIGN_SECONDS), ended.reason
+    assert texts_of(repo, "result") == {"a.txt": "new\n", "keep.txt": "kept\nmore\n"}
+    assert [state.task.round for state in ended.tasks.values() if state.unit] == [4]
+
+
+def test_a_pilot_shows_its_diff_and_waits_and_a_rule_reaches_the_rest(fleet, tmp_path):
+    repo = repository(tmp_path / "pilot", texts(2))
+    job = campaign(repo, "Renew\nFIRST sed -i s/old/new/ $files")
+    running = fleet.begin("run", fleet.job_file(job), "--pilot", "1")
+
+    async def waiting(connected):
+        return [one for one in await connected.jobs().jobs() if one.campaign.pilot is Pilot.WAITING]
+
+    (piloted,) = until(lambda: fleet.ask(waiting), "the pilot waits")
+    assert len(git(repo, "diff", "--name-only", "HEAD", "result").split()) == 1
+    until(lambda: "convoy approve" in running.output(), "the terminal asks")
+    fleet.convoy("tell", piloted.job_id, "Rather so:\nFIRST sed -i s/old/fresh/ $files").good()
+    fleet.convoy("approve", piloted.job_id[:8]).good()
+    shown = fleet.end(running).good().out
+    assert "\n+new " in shown and "20 of 40 problems left, about" in shown and "\n+fresh" not in shown
+    assert sorted(text.split()[0] for text in texts_of(repo, "result").values()) == ["fresh", "new"]
+
+
+def test_what_resists_is_named_and_a_retry_continues_on_the_branch(fleet, tmp_path):
+    repo = repository(tmp_path / "hard", texts(2))
+    goal = (
+        "Renew\nFIRST [ $files = f0.txt -o -e key ] && sed -i s/old/new/ $files || echo NOTHING TO DO: locked"
+    )
+    ran = fleet.convoy("run", fleet.job_file(campaign(repo, goal, max_rounds=1)))
+    assert ran.status == 1 and "partial" in ran.out and "f1.txt:1: old 1 0" in ran.out, ran.out
+    (repo / "key").write_text("found\n")
+    git(repo, "add", "key")
+    git(repo, "commit", "-qm", "Add the key")
+    job_id = git(repo, "log", "-1", "--format=%(trailers:key=Convoy-Job,valueonly)", "result").strip()
+    again = fleet.convoy("retry", job_id, "-o", "json").json()
+    assert (again["status"], again["campaign"]["start"]) == ("succeeded", 20)
+    assert "old" not in "".join(texts_of(repo, "result").values())
+
+
+def test_a_finder_that_crashes_starts_no_agent_and_is_no_success(fleet, tmp_path):
+    repo = repository(tmp_path / "crash", texts(1))
+    ended = fleet.run_job(campaign(repo, "Renew", "no-such-linter | head", max_rounds=1))
+    assert (ended["status"], ended["campaign"]["left"], ended["units"]) == ("failed", None, {})
+    assert "no-such-linter: not found" in ended["reason"]
+
+
+def test_a_dry_run_reads_a_report_that_the_finder_writes_in_its_folder(fleet, tmp_path):
+    repo = repository(tmp_path / "dry", {"app/m.py": b"v = 'x'\nw = 'y'\n"})
+    job = campaign(repo, "Quote", f"{RUFF} --output-format=sarif -o found.sarif", directory="app")
+    found = fleet.convoy("run", fleet.job_file(job), "--dry-run", "-o", "json").json()
+    assert [(one["path"], one["line"]) for one in found["problems"]] == [("app/m.py", 1), ("app/m.py", 2)]
+    assert [one["title"] for one in found["tasks"]] == ["Fix 2 problems in app/m.py"]

@@ -1,0 +1,116 @@
+"""The gate in a campaign: which changes land, which go back, and how often the finder runs."""
+
+import pytest
+
+from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.campaign_records import Finder, Quota
+from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
+from tests.support.campaign_world import census_of
+from tests.support.gate_world import GateWorld
+
+
+class Campaign(GateWorld):
+    """Each word `old` is a problem, unless a file holds `pardon NAME`. `crash` crashes the finder."""
+
+    def __init__(self, files):
+        super().__init__(files)
+        self.counted = set()
+        world = self
+
+        class Rule(QuotaRule):
+            async def _count(self, stack, prefix, finder, tries=1):
+                edited = {path: stack.blobs[entry.blob] for path, entry in stack.edited(prefix).items()}
+                return world.count(world.holds() | edited)
+
+        self.gate._quotas = Rule(None, None, PATTERN_REDACTOR)
+
+    def count(self, files):
+        self.counted.add(frozenset(files.items()))
+        everything = b" ".join(files.values())
+        if b"crash" in everything:
+            return UnreadableFinder("it crashed")
+        guilty = {path: text for path, text in files.items() if f"pardon {path}".encode() not in everything}
+        return census_of(
+            Problem(path, 1, "old") for path, text in guilty.items() for _ in range(text.count(b"old"))
+        )
+
+    def fix(self, path, files=None):
+        claims = tuple(census_of([Problem(path, 1, "old")]).counts)
+        self.queue(path, files or {path: b"new"}, quota=Quota(finder=Finder(command="lint"), claims=claims))
+
+    def answer(self, task):
+        return self.log.workspace.round(task).answer
+
+
+FILES = dict.fromkeys("abcdefgh", b"old")
+
+
+def test_one_run_of_the_finder_clears_a_batch():
+    world = Campaign(FILES)
+    for path in FILES:
+        world.fix(path)
+    world.drain()
+    assert world.holds() == dict.fromkeys(FILES, b"new")
+    assert (len(world.counted), len(world.requests)) == (2, 1)
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [(b"old!", "fixes none"), (b"crash", "the finder fails with this change: it crashed")],
+)
+def test_only_the_change_that_misses_its_quota_goes_back(content, cause):
+    world = Campaign(FILES)
+    for path in FILES:
+        world.fix(path, {path: content} if path == "d" else None)
+    world.drain()
+    assert world.holds() == dict.fromkeys(FILES, b"new") | {"d": b"old"}
+    assert world.answer("d").misses_quota and cause in world.answer("d").check_cause
+
+
+def test_the_fixes_of_others_do_not_cover_new_problems():
+    world = Campaign(FILES)
+    world.fix("a", {"a": b"new", "x": b"old old"})
+    for path in "bcd":
+        world.fix(path)
+    world.drain()
+    assert world.blamed() == {"a"} and "x" not in world.holds()
+
+
+def test_a_change_whose_problems_are_gone_ends_without_a_change():
+    world = Campaign(FILES)
+    world.fix("a", {"a": b"pardon b"})
+    world.drain()
+    world.fix("b")
+    world.drain()
+    assert (world.answer("b").kind, world.holds()["b"]) == (AnswerKind.LANDED, b"old")
+
+
+def test_a_change_is_not_dropped_for_one_that_then_fails_the_check():
+    world = Campaign(FILES)
+    world.fix("a", {"a": b"pardon b broken"})
+    world.fix("b")
+    world.drain()
+    assert (world.blamed(), world.holds()["b"]) == ({"a"}, b"new")
+
+
+def test_the_part_of_a_batch_that_passes_the_check_is_counted_again():
+    world = Campaign(FILES)
+    world.fix("a", {"a": b"new", "x": b"old old"})
+    world.fix("b", {"b": b"pardon x broken"})
+    world.drain()
+    assert (world.blamed(), world.holds()) == ({"a", "b"}, FILES)
+
+
+def test_if_the_finder_fails_on_the_head_the_queue_moves_and_nothing_lands():
+    world = Campaign(FILES | {"x": b"crash"})
+    world.fix("a")
+    world.queue("other job", {"y": b"old"})
+    world.drain()
+    assert (world.answer("a").kind, world.holds()["a"], world.holds()["y"]) == (
+        AnswerKind.VOID,
+        b"old",
+        b"old",
+    )

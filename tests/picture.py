@@ -2,29 +2,29 @@
 
     make picture
 
-The programs, the fleet and the output are real. Only the model is not: a local server knows the three goals.
+The programs, the fleet and the output are real. Only the model is not: a local server knows the goals.
 """
 
 import json
 import os
 import re
-import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from rich.console import Console
-from rich.highlighter import RegexHighlighter
 from rich.terminal_theme import DIMMED_MONOKAI
-from rich.theme import Theme
+from rich.text import Text
 
-from tests.support.agent_model import editor
+from tests.support.agent_model import perform, prompts_in, results
 from tests.support.coding_agents import installed_agents
 from tests.support.fleets import until
 from tests.support.git_repos import repository
@@ -71,6 +71,27 @@ GOALS = {
     ),
 }
 """What the model does for each goal, as `tests.support.agent_model` reads it."""
+FLAKY, PRICES, ANSWER = (
+    "Find the flaky test",
+    "Show prices in dollars, too",
+    "The one at the time of the order",
+)
+STEPS = {
+    **GOALS,
+    FLAKY: ("RUN python3 -m unittest test_cart", "SAY ANSWER: test_refund depends on the order of a set"),
+    PRICES: (
+        "RUN cat cart.py",
+        "SAY Orders store only euros, so I need an exchange rate.<br>"
+        "QUESTION: Today's rate, or the one at the time of the order?",
+    ),
+    ANSWER: ("RUN echo 'RATES = {}' > rates.py", "SAY Store the rate with each order"),
+}
+RUN = """convoy run --agent claude-code --agent codex --check "python3 -m compileall -q ." --budget 20 \\
+    --workspace launch {} \\
+    {}"""
+TERMINAL = {"TTY_COMPATIBLE": "1", "TTY_INTERACTIVE": "1", "TERM": "xterm", "COLUMNS": str(COLUMNS)}
+"""Makes rich write to a file what it would write to a terminal."""
+REDRAW = re.compile(r"\r\x1b\[2K(?:\x1b\[1A\x1b\[2K)*")
 ROLES = """
 [roles.claude-code]
 model = "claude-sonnet-4-5"
@@ -81,39 +102,17 @@ options = {{ base_url = "{url}/v1", price_in = 1.25, price_out = 10 }}
 """
 
 
-class Output(RegexHighlighter):
-    """The colours of what commands print."""
-
-    base_style = "out."
-    highlights = (
-        r"(?m)(?P<time>^\d\d:\d\d:\d\d)",
-        r"(?P<agent>claude-code|codex)\b",
-        r"(?P<good>\bsucceeded\b|(?<=: )done)",
-        r"(?P<merge>git merges it|(?<=merged ).*by git)",
-        r"(?m)(?P<name>^(job|status|reason|changed|merged|elapsed|spent|branch|look) )",
-        r"(?m)(?P<name>^  (change|written by|merged by|task|job|model|cost|prompt|had read|after)  )",
-    )
-
-
-COLOURS = Theme(
-    {
-        "out.time": "dim",
-        "out.agent": "cyan",
-        "out.good": "bold green",
-        "out.merge": "yellow",
-        "out.name": "dim",
-    }
-)
-
-
-def model(asked: Asked) -> Said:
-    """Do what the goal in a prompt asks for, about as fast as a real model."""
+def model(asked: Asked, is_recorded: threading.Event) -> Said:
+    """Do what the goal in a prompt asks for, about as fast as a real model. One agent takes longer."""
     time.sleep(MODEL_SECONDS)
-    text = json.dumps(asked.body)
-    for goal, steps in GOALS.items():
-        text = text.replace(json.dumps(goal)[1:-1], json.dumps("\n".join(("", *steps, "")))[1:-1])
-    said = editor(replace(asked, body=json.loads(text)))
-    return replace(said, usage=(len(text) // CHARACTERS_OF_A_TOKEN, 0, 200))
+    prompts = prompts_in(asked)
+    if FLAKY in prompts and results(asked):
+        is_recorded.wait(START_SECONDS)
+    said = perform(
+        asked, "\n".join(step for goal, steps in STEPS.items() if goal in prompts for step in steps)
+    )
+    usage = (len(json.dumps(asked.body)) // CHARACTERS_OF_A_TOKEN, 0, 200)
+    return replace(said, text=said.text.replace("<br>", "\n"), usage=usage)
 
 
 @contextmanager
@@ -160,20 +159,37 @@ def shop(model: Callable[[Asked], Said]) -> Iterator[tuple[Path, Mapping[str, st
 
 
 def main() -> None:
-    """Run the commands, and write their output as an SVG."""
-    console = Console(
-        record=True, width=COLUMNS, file=StringIO(), force_terminal=True, theme=COLOURS, highlighter=Output()
-    )
-    goals = " ".join(f'"{goal}"' for goal in GOALS)
-    run = f"convoy run --agent claude-code --agent codex \\\n    {goals}"
-    with shop(model) as (repo, environment):
-        for command in (run, "convoy why cart.py:7"):
-            done = subprocess.run(
-                command, shell=True, cwd=repo, env=environment, stdout=subprocess.PIPE, text=True
+    """Run a job, and write as an SVG its screen while an agent asks, and at its end."""
+    console = Console(record=True, width=COLUMNS, file=StringIO(), force_terminal=True, highlight=False)
+    goals = [f'"{goal}"' for goal in (*GOALS, FLAKY, PRICES)]
+    run, is_recorded = RUN.format(" ".join(goals[:3]), " ".join(goals[3:])), threading.Event()
+    with shop(partial(model, is_recorded=is_recorded)) as (repo, environment):
+        log = repo.with_name("run.log")
+        with log.open("w") as output:
+            running = subprocess.Popen(
+                f"{run} --wait-for-answers",
+                shell=True,
+                cwd=repo,
+                env={**environment, **TERMINAL},
+                stdout=output,
             )
-            assert done.returncode == 0, done.stdout
-            console.print(f"[bold green]$[/] [bold]{command}[/]", highlight=False)
-            console.print(done.stdout.replace(socket.gethostname(), "pc"), markup=False)
+
+        def screen() -> Text:
+            return Text.from_ansi(REDRAW.split(log.read_bytes().decode())[-1].rstrip())
+
+        def asking() -> Text | None:
+            shown = screen()
+            return shown if "3 of 5 landed" in shown and "convoy answer" in shown else None
+
+        shown = until(asking, lambda: screen().plain, START_SECONDS)
+        answer = f'convoy answer {re.findall(r"convoy answer (.{8})", shown.plain)[0]} "{ANSWER}"'
+        subprocess.run(answer, shell=True, cwd=repo, env=environment, check=True)
+        is_recorded.set()
+        assert running.wait(START_SECONDS) == 0, screen().plain
+        for command, printed in ((run, shown), (f"{answer}   # in another terminal", screen())):
+            console.print(
+                Text.assemble(("$ ", "bold green"), (command, "bold")), printed, sep="\n", end="\n\n"
+            )
     PICTURE.parent.mkdir(exist_ok=True)
     svg = console.export_svg(title="codeconvoy", theme=DIMMED_MONOKAI, unique_id="run")
     PICTURE.write_text(re.sub(r" *@font-face \{[^}]*\}\n", "", svg))  # Rich's fonts are on another host

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Sequence
 
 from codeconvoy.orchestrator.views.titles import first_line
+from codeconvoy.workers.agents.coding.printed_events import ANSWER_MARK
 
 _MAX_CHARS = 500
 _TEST_FILE = re.compile(r"[^\s,]+::")
@@ -14,7 +15,6 @@ _LABEL = re.compile(r"[\w-]+(?: [A-Z][A-Za-z]+)*: (?=.*: )")
 """The name of a role, a program or a service, in front of a reason that has a subject of its own."""
 _SHELL = re.compile(r"^\S*sh -l?c (['\"]?)(.*?)\1?$")
 _CHECKOUT = re.compile(r"(?<![\w/.])/checkout/")
-_ANSWER_MARK = re.compile(r"^[ #*_`]*ANSWER[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
 _TOOLS = {
     "running": ("bash", "shell", "run_shell_command"),
     "editing": ("edit", "multiedit", "write", "write_file", "replace", "create", "notebookedit"),
@@ -67,7 +67,7 @@ def _listed(details: str) -> str:
 
 def describe_answer(answer: str) -> str:
     """Return the first line of an agent's answer, without the word that marks it as one."""
-    return first_line(_ANSWER_MARK.split(answer, maxsplit=1)[-1])
+    return first_line(ANSWER_MARK.split(answer, maxsplit=1)[-1].lstrip("*_"))
 
 
 def describe_step(step: str) -> str:

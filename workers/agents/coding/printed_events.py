@@ -21,7 +21,7 @@ MAX_SUMMARY_CHARS = 2_000
 PREAMBLE_LINES = 5
 MAX_DOLLARS = 1e6
 """No session costs so much: then it is no cost."""
-_ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
+ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
 """Models like to write it in bold, or as a heading."""
 _QUESTION_MARK = re.compile(rf"^[ #*_`]*{QUESTION}[*_`]*(?::[*_]*|\s*$)", re.MULTILINE)
 _CUT = f"\n[cut after {MAX_ANSWER_CHARS:,} characters]"
@@ -82,7 +82,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     def question(self) -> str:
         """The question in the last message; empty if it has none, or only quotes one in an answer."""
         mark = _QUESTION_MARK.search(self.summary)
-        if mark is None or _ANSWER_MARK.search(self.summary, 0, mark.start()):
+        if mark is None or ANSWER_MARK.search(self.summary, 0, mark.start()):
             return ""
         return self.summary[mark.end() :].strip()
 
@@ -102,7 +102,7 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
         answer = before.answer
         if answer:
             answer = _limited(f"{answer}\n{line.decode('utf-8', 'replace').rstrip()}")
-        elif _ANSWER_MARK.match(text):
+        elif ANSWER_MARK.match(text):
             answer = _limited(text)
         # Only capitals count, as in the prompt: commands may print the same words in small letters.
         summary = _limited(text) if NOTHING_TO_DO in text or f"{REASON}:" in text else before.summary
@@ -136,7 +136,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         session=session if _SESSION_ID.fullmatch(session) else before.session,
         step=_text(found.get("step"))[:MAX_STEP_CHARS] or before.step,
         summary=_limited(whole) or before.summary,
-        answer=_limited(whole) if _ANSWER_MARK.search(whole) else before.answer,
+        answer=_limited(whole) if ANSWER_MARK.search(whole) else before.answer,
         has_ended=before.has_ended or bool(found.get("ended")),
         failure=_text(found.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
         denied=before.denied + tuple(map(_text, found.get("denied") or ())),

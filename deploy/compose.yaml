@@ -58,6 +58,41 @@ x-git-volumes: &git-volumes
   - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
   - cache:/var/cache/codeconvoy
 
+# Reaches forges and remotes. Each token comes with all variables that may name its host.
+x-remote: &remote
+  <<: *process
+  environment:
+    <<: *environment
+    GIT_CONFIG_GLOBAL: /etc/codeconvoy/gitconfig
+    GH_HOST: ${GH_HOST:-}
+    GITHUB_SERVER_URL: ${GITHUB_SERVER_URL:-}
+    GITEA_ACTIONS: ${GITEA_ACTIONS:-}
+    GH_TOKEN: ${GH_TOKEN:-}
+    GITHUB_TOKEN: ${GITHUB_TOKEN:-}
+    GH_ENTERPRISE_TOKEN: ${GH_ENTERPRISE_TOKEN:-}
+    GITHUB_ENTERPRISE_TOKEN: ${GITHUB_ENTERPRISE_TOKEN:-}
+    GITLAB_HOST: ${GITLAB_HOST:-}
+    GITLAB_URI: ${GITLAB_URI:-}
+    GL_HOST: ${GL_HOST:-}
+    GITLAB_URL: ${GITLAB_URL:-}
+    CI_SERVER_URL: ${CI_SERVER_URL:-}
+    GITLAB_SSH_HOST: ${GITLAB_SSH_HOST:-}
+    GITLAB_TOKEN: ${GITLAB_TOKEN:-}
+    GITLAB_ACCESS_TOKEN: ${GITLAB_ACCESS_TOKEN:-}
+    GITEA_INSTANCE_URL: ${GITEA_INSTANCE_URL:-}
+    GITEA_INSTANCE_SSH_HOST: ${GITEA_INSTANCE_SSH_HOST:-}
+    GITEA_TOKEN: ${GITEA_TOKEN:-}
+    GH_TOKEN_COMMAND: ${GH_TOKEN_COMMAND:-}
+    GH_ENTERPRISE_TOKEN_COMMAND: ${GH_ENTERPRISE_TOKEN_COMMAND:-}
+    GITLAB_TOKEN_COMMAND: ${GITLAB_TOKEN_COMMAND:-}
+    GITEA_TOKEN_COMMAND: ${GITEA_TOKEN_COMMAND:-}
+  volumes:
+    - ./roles.toml:/etc/codeconvoy/roles.toml:ro
+    - ${CONVOY_REPOSITORIES:-./repositories}:/repositories
+    - cache:/var/cache/codeconvoy
+    - ./helm/codeconvoy/files/gitconfig:/etc/codeconvoy/gitconfig:ro
+    - ${CONVOY_GIT_SECRETS:-no-git-secrets}:/etc/codeconvoy/git:ro
+
 x-sandbox: &sandbox
   <<: *process
   # Agents and checks need the same tools: CONVOY_SANDBOX_IMAGE names an image with your project's.
@@ -144,9 +179,8 @@ services:
 
   # The command line, in the network of the others.
   convoy:
-    <<: *process
+    <<: *remote
     profiles: [tools]
-    volumes: *git-volumes
     command: ["--help"]
     restart: "no"
 
@@ -163,8 +197,7 @@ services:
     command: ["detector", "--metrics-port", "9100"]
 
   git:
-    <<: *process
-    volumes: *git-volumes
+    <<: *remote
     command: ["worker", "git", "--metrics-port", "9100"]
 
   merge:
@@ -282,3 +315,4 @@ services:
 volumes:
   kafka:
   cache:
+  no-git-secrets:

@@ -31,7 +31,7 @@ settings.load_profile("tests")
 
 
 _DEVELOPERS_OWN = re.compile(
-    r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_|GH_|GITHUB_|GITEA_"
+    r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_|GH_|GITHUB_|GITEA_|GITLAB_|GL_HOST|CI_SERVER_URL"
     # A git hook that runs the tests gets these. They would turn a test's git against the developer's clone.
     r"|GIT_(DIR|COMMON_DIR|WORK_TREE|INDEX_FILE|OBJECT_DIRECTORY|PREFIX)$"
 )

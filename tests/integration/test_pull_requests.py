@@ -13,9 +13,11 @@ from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from tests.support.command_line import Command
 from tests.support.fleets import CORE, Done, Fleet, unique_prefix, until
+from tests.support.forge_stub import TOKEN, Failure, Reply
 from tests.support.git_repos import commit, git, repository
 from tests.support.gitea import Person, gitea
-from tests.support.github_stub import TOKEN, Failure, GitHubStub, Reply, github_stub
+from tests.support.github_stub import GitHubStub, github_stub
+from tests.support.gitlab_stub import PROJECT, GitLabStub, gitlab_stub
 from tests.support.services import erase_prefix
 
 pytestmark = [pytest.mark.gitea, pytest.mark.node]
@@ -38,6 +40,7 @@ class World:
     eve: Person
     """Can only read."""
     github: GitHubStub
+    gitlab: GitLabStub
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +50,11 @@ def world(kafka, redis_server, tmp_path_factory):
     agent.write_text(AGENT)
     agent.chmod(0o755)
     roles = f'[roles.script]\nkind = "edit"\nprovider = "agent"\noptions.argv = ["{agent}"]\n'
-    with gitea() as admin, github_stub(directory / "github") as github:
+    with (
+        gitea() as admin,
+        github_stub(directory / "github") as github,
+        gitlab_stub(directory / "gitlab") as gitlab,
+    ):
         ann, bot, eve = map(admin.add_user, ("ann", "bot", "eve"))
         # git has credentials of its own for the Gitea, under a second name that is no known forge.
         (directory / "gitconfig").write_text(f"[credential]\nhelper = store --file {directory}/credentials\n")
@@ -55,6 +62,7 @@ def world(kafka, redis_server, tmp_path_factory):
         (directory / "credentials").write_text("\n".join(logins) + "\n")
         environment = {
             **github.environment,
+            **gitlab.environment,
             "GITEA_INSTANCE_URL": bot.url,
             "GITEA_TOKEN": bot.new_token("write:repository", "read:issue", "read:user"),
             "GIT_CONFIG_GLOBAL": str(directory / "gitconfig"),
@@ -62,7 +70,7 @@ def world(kafka, redis_server, tmp_path_factory):
         }
         with Fleet(kafka, redis_server, prefix, directory, roles=roles, environment=environment) as fleet:
             fleet.share(*CORE, "script")
-            yield World(fleet, ann, bot, eve, github)
+            yield World(fleet, ann, bot, eve, github, gitlab)
     erase_prefix(redis_server, prefix)
 
 
@@ -416,17 +424,53 @@ def test_github_with_outages(world, project):
     comment = github.comment_on_line("ann", "RUN echo 2 >> one.txt", "one.txt", 1, original_commit_id=tip)
     github.failures = [Failure("POST .*/replies$", Reply(503, {"message": "down"}))]
     assert project.convoy("pr", "fix", pull["html_url"]).status == 3
-    assert project.convoy("pr", "fix", pull["html_url"], "-o", "json").good().json()["rounds"] == 0
-    assert [one.get("in_reply_to_id") for one in github.line_comments] == [None, comment["id"]]
+
+    # The token's user has begun a review, and the token may not read commit statuses.
+    pending = {
+        "message": "Validation Failed",
+        "errors": ["user_id can only have one pending review per pull request"],
+    }
+    github.failures = [
+        Failure("POST .*/replies$", Reply(422, pending), 3),
+        Failure("/status$", Reply(403, {"message": "No"}), 99),
+    ]
+    waiting = project.convoy("pr", "fix", pull["html_url"], "-o", "json")
+    assert waiting.status == 1 and "Submit or discard that review" in waiting.err
+    assert (waiting.json()["rounds"], waiting.json()["unsent_replies"]) == (0, 1)
     assert git(github.root / "acme" / "shop.git", "show", f"{job['branch']}:one.txt") == "1\n2"
 
     watch = project.start("pr", "fix", pull["html_url"], "--watch", "--interval", "1")
     try:
+        until(lambda: len(github.line_comments) == 2, watch.errors)
         github.failures = [Failure("GET .*/pulls/1$", Reply(500, {"message": "down"}), 3)]
         until(lambda: "Trying again" in watch.errors(), watch.errors)
         pull.update(state="closed", merged_at="2026-01-01T00:00:00Z")
         ended = watch.end()
     finally:
         watch.kill()
-    assert ended.returncode == 0 and "is merged" in ended.stdout
+    assert ended.returncode == 0 and "is merged" in ended.stdout and "0 rounds" in ended.stdout
+    assert [one.get("in_reply_to_id") for one in github.line_comments] == [None, comment["id"]]
+    assert [ended.stderr.count(note) for note in ("pending review", "Skipping the commit statuses")] == [1, 1]
     assert TOKEN not in (world.fleet.directory / "credentials").read_text() + world.fleet["git"].log()
+
+
+def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, project):
+    gitlab, bare = world.gitlab, world.gitlab.root / f"{PROJECT}.git"
+    git(project.clone, "clone", "--quiet", "--bare", ".", str(bare))
+    git(project.clone, "remote", "set-url", "origin", f"{gitlab.url}/{PROJECT}.git")
+    gitlab.add_issue(12, "ann", "Add one", "RUN echo 1 > one.txt")
+    job = project.succeed("--issue", "12")
+    [request] = gitlab.merge_requests
+    assert "Closes #12" in request["description"] and job["pull_request"]["url"] == request["web_url"]
+
+    tip = git(bare, "rev-parse", job["branch"])
+    thread = gitlab.discuss("eve", "It lacks two", new_path="one.txt", new_line=1, head_sha=tip)
+    gitlab.note(thread, "ann", "RUN echo 2 >> one.txt; printf 'Done\\n```\\n/merge\\n@all\\n'")
+    assert project.convoy("pr", "fix", request["web_url"], "-o", "json").good().json()["replies"] == 1
+    assert f"/{BREAK}merge\n@{BREAK}all" in thread["notes"][-1]["body"]
+
+    pipeline = request["head_pipeline"] = gitlab.pipeline(git(bare, "rev-parse", job["branch"]))
+    gitlab.job(pipeline, "lint", log=b"one.txt:2: too short\nRUN echo 3 >> one.txt\n")
+    assert project.convoy("pr", "fix", request["web_url"], "-o", "json").good().json()["replies"] == 1
+    assert git(bare, "show", f"{job['branch']}:one.txt") == "1\n2\n3"
+    assert "no new feedback" in project.convoy("pr", "fix", request["web_url"]).good().out

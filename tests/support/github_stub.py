@@ -4,58 +4,24 @@ Each REST request and reply is validated against GitHub's descriptions. The exce
 `failures`, since the descriptions list neither rate limits nor outages.
 """
 
-import base64
-import json
-import os
 import re
-import subprocess
-import threading
-import traceback
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from hashlib import sha256
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from itertools import count
 from pathlib import Path
-from typing import Any, NamedTuple
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
 
+from tests.support.forge_stub import LOGIN, TOKEN, ForgeStub, Reply, serving
 from tests.support.git_repos import git
 from tests.support.github_description import descriptions
 
-TOKEN = "made-up-7f3a9c1e5b2d8046"
-LOGIN = "bot"
-PAGE_SIZE = 2
 REPO = "/repos/{owner}/{repo}"
 PULL = f"{REPO}/pulls/{{pull_number}}"
 
 
-class Reply(NamedTuple):
-    status: int
-    body: Any = None
-    headers: Mapping[str, str] = {}
-
-
 @dataclass
-class Failure:
-    """Replaces the replies to some requests."""
-
-    request: str
-    """A pattern for `METHOD /path`."""
-    reply: Reply
-    times: int = 1
-    takes_effect: bool = False
-    """The request is carried out, and only its reply is lost."""
-
-
-@dataclass
-class GitHubStub:
-    """The state of all repositories. Tests fill it with the fields that matter to them."""
-
-    root: Path
-    """Holds the bare repositories, as OWNER/NAME.git."""
-    url: str = ""
+class GitHubStub(ForgeStub):
     pulls: list[dict[str, Any]] = field(default_factory=list)
     issues: dict[int, dict[str, Any]] = field(default_factory=dict)
     reviews: list[dict[str, Any]] = field(default_factory=list)
@@ -68,11 +34,9 @@ class GitHubStub:
     log_url: str = ""
     permissions: dict[str, str] = field(default_factory=lambda: {LOGIN: "write", "ann": "admin"})
     has_drafts: bool = True
-    failures: list[Failure] = field(default_factory=list)
-    requests: list[tuple[str, int, str]] = field(default_factory=list)
-    """`METHOD /path`, the status, and the header `Authorization`."""
-    violations: list[str] = field(default_factory=list)
-    _ids: Iterator[int] = field(default_factory=lambda: count(1_000))
+    workflow_runs: list[dict[str, Any]] = field(default_factory=list)
+    jobs: dict[int, list[dict[str, Any]]] = field(default_factory=dict)
+    """The jobs of each workflow run."""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -81,7 +45,8 @@ class GitHubStub:
     def post(self, login: str, body: str, **fields: Any) -> dict[str, Any]:
         """Return a new review or comment."""
         number = next(self._ids)
-        return {"id": number, "node_id": f"N{number}", "user": {"login": login}, "body": body, **fields}
+        user = {"login": login, "type": "Bot" if login == "Copilot" else "User"}
+        return {"id": number, "node_id": f"N{number}", "user": user, "body": body, **fields}
 
     def comment_on_line(self, login: str, body: str, path: str, line: int, **fields: Any) -> dict[str, Any]:
         own = {"path": path, "original_line": line, "side": "RIGHT", "original_commit_id": "0" * 40}
@@ -132,21 +97,21 @@ class GitHubStub:
             ("GET", f"{REPO}/check-runs/{{check_run_id}}/annotations"): lambda _: Reply(
                 200, self.annotations
             ),
+            ("GET", f"{REPO}/actions/runs"): lambda asked: Reply(
+                200,
+                {
+                    "workflow_runs": [
+                        one for one in self.workflow_runs if one["head_sha"] == asked["head_sha"]
+                    ]
+                },
+            ),
+            ("GET", f"{REPO}/actions/runs/{{run_id}}/jobs"): lambda asked: Reply(
+                200, {"jobs": self.jobs[int(asked["run_id"])]}
+            ),
             ("GET", f"{REPO}/actions/jobs/{{job_id}}/logs"): lambda _: Reply(
                 302, None, {"Location": self.log_url}
             ),
         }
-
-    def _page(self, reply: Reply, path: str, query: dict[str, str]) -> Reply:
-        if "per_page" not in query:
-            return reply
-        key = next(iter(reply.body)) if isinstance(reply.body, dict) else None
-        items, number = reply.body[key] if key else reply.body, int(query.get("page", 1))
-        page = items[(number - 1) * PAGE_SIZE :][:PAGE_SIZE]
-        link = f'<{self.url}{path}?{urlencode({**query, "page": number + 1})}>; rel="next"'
-        return Reply(
-            200, {key: page} if key else page, {"Link": link} if number * PAGE_SIZE < len(items) else {}
-        )
 
     def _issue(self, asked: dict[str, Any]) -> Reply:
         number = int(asked["issue_number"])
@@ -203,9 +168,9 @@ class GitHubStub:
         start = int(variables["after"] or 0)
         nodes = [
             {"isResolved": one["id"] in self.resolved, "comments": {"nodes": [{"id": one["node_id"]}]}}
-            for one in firsts[start : start + PAGE_SIZE]
+            for one in firsts[start : start + self.page_size]
         ]
-        page = {"hasNextPage": start + PAGE_SIZE < len(firsts), "endCursor": str(start + PAGE_SIZE)}
+        page = {"hasNextPage": start + self.page_size < len(firsts), "endCursor": str(start + self.page_size)}
         return {"node": {"reviewThreads": {"nodes": nodes, "pageInfo": page}}}
 
 
@@ -217,75 +182,6 @@ def _invalid(message: str) -> Reply:
     return Reply(422, {"message": "Validation Failed", "errors": [{"code": "custom", "message": message}]})
 
 
-class _Handler(BaseHTTPRequestHandler):
-    stub: GitHubStub
-
-    def do_GET(self) -> None:
-        content = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        request, stub = f"{self.command} {urlsplit(self.path).path}", self.stub
-        failure = next((one for one in stub.failures if one.times and re.search(one.request, request)), None)
-        try:
-            reply = self._answer(content) if failure is None or failure.takes_effect else failure.reply
-        except Exception:  # noqa: BLE001 - it fails the test when the server ends
-            stub.violations.append(traceback.format_exc())
-            reply = Reply(400, {"message": "see the violations"})
-        if failure is not None:
-            failure.times, reply = failure.times - 1, failure.reply
-        body = reply.body if isinstance(reply.body, bytes) else json.dumps(reply.body).encode()
-        headers = {
-            "Content-Type": "application/json",
-            "ETag": f'"{sha256(body).hexdigest()}"',
-            **reply.headers,
-        }
-        is_known = reply.status == 200 and self.headers.get("If-None-Match") == headers["ETag"]
-        status, body = (304, b"") if is_known else (reply.status, body)
-        stub.requests.append((request, status, self.headers.get("Authorization", "")))
-        self.send_response(status)
-        for name, value in {**headers, "Content-Length": str(len(body))}.items():
-            self.send_header(name, value)
-        self.end_headers()
-        self.wfile.write(body)
-
-    do_POST = do_PATCH = do_GET
-
-    def _answer(self, content: bytes) -> Reply:
-        scheme, _, secret = self.headers.get("Authorization", "").partition(" ")
-        if (base64.b64decode(secret).decode().partition(":")[2] if scheme == "Basic" else secret) != TOKEN:
-            return Reply(401, {"message": "Bad credentials"}, {"WWW-Authenticate": 'Basic realm="GitHub"'})
-        if self.path.startswith("/api/"):
-            return self.stub.answer(self.command, self.path, json.loads(content) if content else None)
-        variables = {
-            "PATH": os.environ["PATH"],
-            "GIT_PROJECT_ROOT": str(self.stub.root),
-            "GIT_HTTP_EXPORT_ALL": "1",
-            "REMOTE_USER": LOGIN,
-            "REQUEST_METHOD": self.command,
-            "PATH_INFO": urlsplit(self.path).path,
-            "QUERY_STRING": urlsplit(self.path).query,
-            "CONTENT_TYPE": self.headers.get("Content-Type", ""),
-            "HTTP_CONTENT_ENCODING": self.headers.get("Content-Encoding", ""),
-        }
-        done = subprocess.run(
-            ["git", "http-backend"], input=content, env=variables, capture_output=True, check=False
-        )
-        head, _, body = done.stdout.partition(b"\r\n\r\n")
-        headers = dict(line.split(": ", 1) for line in head.decode().splitlines())
-        return Reply(int(headers.pop("Status", "200")[:3]), body, headers)
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
-
-
-@contextmanager
-def github_stub(root: Path) -> Iterator[GitHubStub]:
-    """Serve a stub. If a request or a reply was invalid, its end fails."""
+def github_stub(root: Path) -> AbstractContextManager[GitHubStub]:
     descriptions()
-    stub = GitHubStub(root)
-    with ThreadingHTTPServer(("127.0.0.1", 0), type("Handler", (_Handler,), {"stub": stub})) as server:
-        stub.url = f"http://127.0.0.1:{server.server_port}"
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        try:
-            yield stub
-        finally:
-            server.shutdown()
-            assert not stub.violations, stub.violations[0]
+    return serving(GitHubStub(root))

@@ -46,7 +46,7 @@ OUTSIDE = {
     "postgres": Need("initdb", "postgres pg_ctl pg_isready psql createdb"),
     "pre_commit": Need("pre-commit"),
     "prometheus": Need("prometheus", "promtool"),
-    "ssh": Need("ssh-keygen"),
+    "ssh": Need("ssh-keygen", "ssh"),
     "uv": Need("uv", "uvx"),
 }
 """Programs that the product runs without. Only `make test-all` runs these tests."""

@@ -11,8 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
-from codeconvoy.schemas.errors import Exhausted, Unavailable
+from codeconvoy.schemas.errors import BadInput, Exhausted, Unavailable
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
@@ -68,6 +69,19 @@ class GitFailed(Exception):
         """All lines of standard error but git's hints, with those that a remote has sent."""
 
 
+class ConfigEntry(NamedTuple):
+    """A line of git's configuration."""
+
+    scope: str
+    key: str
+    value: str
+
+    @property
+    def is_users(self) -> bool:
+        """Whether the user or the machine has set it, and not a repository."""
+        return self.scope in ("system", "global", "command")
+
+
 def raise_if_full(complaint: str) -> None:
     """Check whether git or libgit2 failed because this machine's disk is full.
 
@@ -99,7 +113,7 @@ def git(
         further: extra environment variables.
         config: settings for this command, as for `git -c`.
         with_errors: append its standard error, which has the lines that a remote has sent.
-        directory: a user's working tree to run it in, instead of `repository`.
+        directory: a user's working tree to run it in. Its repository is used if `repository` is None.
 
     Raises:
         GitFailed: it ended with another status than 0.
@@ -135,12 +149,31 @@ def git(
     return output[:_MAX_OUTPUT].decode("utf-8", "surrogateescape")
 
 
+def read_config(
+    repository: Path | None, config: Mapping[str, str] | None = None, directory: Path | None = None
+) -> list[ConfigEntry]:
+    """List git's configuration as it applies to a repository, in git's order.
+
+    Raises:
+        BadInput: it is invalid.
+    """
+    try:
+        arguments = ["config", "--list", "--show-scope", "-z"]
+        parts = git(repository, arguments, config=config, directory=directory).split("\0")
+    except GitFailed as failed:
+        raise BadInput("git config", failed.reason, "Correct it: see `git config --list`") from failed
+    lines = zip(parts[::2], (entry.partition("\n") for entry in parts[1::2]), strict=False)
+    return [
+        ConfigEntry(scope, key, value if has_value else "true") for scope, (key, has_value, value) in lines
+    ]
+
+
 def _has_ssh_command(repository: Path | None, directory: Path | None, deadline: float) -> bool:
     """Return whether the user has chosen how git runs ssh. A default of ours would override that choice."""
     if os.environ.get("GIT_SSH_COMMAND") or os.environ.get("GIT_SSH"):
         return True
     arguments = ["config", "--default=", "--get", "core.sshCommand"]
-    repository = None if directory else repository or _NO_REPOSITORY
+    repository = repository or (None if directory else _NO_REPOSITORY)
     return bool(git(repository, arguments, deadline=deadline, directory=directory).strip())
 
 

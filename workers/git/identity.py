@@ -11,13 +11,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.git.command import GitFailed, git
+from codeconvoy.workers.git.command import read_config
 from codeconvoy.workers.git.identity_settings import IdentitySettings
 from codeconvoy.workers.git.source import Remote, Source
 from codeconvoy.workers.git.trailers import one_line
 
-_USER_SCOPES = ("system", "global", "command")
 _REPOSITORY_MAY_SET = re.compile(
     r"(user|author|committer)\.(name|email)|user\.signingkey|commit\.gpgsign|gpg\.format"
 )
@@ -105,15 +103,5 @@ def _read_config(source: Source) -> dict[str, str]:
 def _list_config(
     repository: Path | None, extra: Mapping[str, str], directory: Path | None = None
 ) -> dict[str, str]:
-    try:
-        listed = git(
-            repository, ["config", "--list", "--show-scope", "-z"], config=extra, directory=directory
-        )
-    except GitFailed as failed:
-        raise BadInput("git config", failed.reason, "Correct it: see `git config --list`") from failed
-    parts, config = listed.split("\0"), {}
-    for scope, entry in zip(parts[::2], parts[1::2], strict=False):
-        key, has_value, value = entry.partition("\n")
-        if scope in _USER_SCOPES or _REPOSITORY_MAY_SET.fullmatch(key):
-            config[key] = value if has_value else "true"
-    return config
+    entries = read_config(repository, extra, directory)
+    return {one.key: one.value for one in entries if one.is_users or _REPOSITORY_MAY_SET.fullmatch(one.key)}

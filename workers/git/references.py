@@ -1,18 +1,26 @@
-"""Keeps a text from mentioning people and from referring to issues, which a forge would act on."""
+"""Keeps a text from mentioning people, referring to issues and giving commands, which a forge acts on."""
 
 import re
 
 _BREAK = "\N{ZERO WIDTH SPACE}"
 _REFERENCE = re.compile(
     r"(?<![a-z0-9])@(?=[\w-])"  # @user and @org/team, but no e-mail address
-    r"|(?:[#!]|gh-|/(?:issues|pulls?|merge_requests)/)(?=\d)",
+    r"|(?:[#!]|gh-|(?-i:GL-)|/(?:issues|issues/incident|work_items|pulls?|merge_requests)/)(?=\d)"
+    r"|\[(?:issue|work_item):(?=[\w./-]*\d\])",
     re.IGNORECASE | re.ASCII,
+)
+_GITLAB_COMMAND = re.compile(
+    r"^[ \t]*/(?=\w+(?:\s|$))"  # a quick action, such as /merge
+    # GitLab closes the issues of a tracker such as Jira, too. The names of standards only look like them.
+    r"|\b(?i:clos|fix|resolv|implement)\w{0,3}:? +(?:issues? +)?"
+    r"(?!(?:UTF|SHA|ISO|RFC|CVE|PEP)-)[A-Z][A-Z0-9_]+-(?=\d)",
+    re.MULTILINE | re.ASCII,
 )
 
 
 def defuse(text: str) -> str:
-    """Put a zero-width space into each mention and each reference. The text looks the same."""
-    return _REFERENCE.sub(rf"\g<0>{_BREAK}", text)
+    """Put a zero-width space into each mention, reference and command. The text looks the same."""
+    return _GITLAB_COMMAND.sub(rf"\g<0>{_BREAK}", _REFERENCE.sub(rf"\g<0>{_BREAK}", text))
 
 
 def has_references(text: str) -> bool:

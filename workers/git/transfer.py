@@ -1,7 +1,7 @@
 """Fetches and pushes commits between a repository and a server that need not be its own.
 
-git runs on an empty repository that borrows the objects, so no hook or setting of the user's repository is
-used, and none of its refs is written.
+git runs on an empty repository that borrows the objects, so no hook of the user's repository is used, none of
+its settings but a `Transport`, and none of its refs is written.
 """
 
 import re
@@ -10,18 +10,32 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.git.command import GitFailed, git, scratch_repository
 from codeconvoy.workers.git.push import dry_run_arguments, is_outage, push_arguments
 from codeconvoy.workers.git.remotes import without_login
 from codeconvoy.workers.git.source import FETCH, Source, common_directory
+from codeconvoy.workers.git.transport import Transport
 from codeconvoy.workers.redact import Redactor, url_secrets
+from codeconvoy.workers.token_command import RenewedToken
 
 _TOKEN_VARIABLE = "CONVOY_FORGE_TOKEN"
-_HELPER = f'!f() {{ echo username=x-access-token; echo "password=${_TOKEN_VARIABLE}"; }}; f'
+_HELPER = f'!f() {{ echo username=%s; echo "password=${_TOKEN_VARIABLE}"; }}; f'
 _ASK_SECONDS = 60.0
 _LINK = re.compile(r"(?m)^remote:.*?(https?://[!-~]{1,2000})")
+_UNAUTHORIZED = re.compile(r"Authentication failed|(?:returned error:|HTTP) 401")
+_WORKFLOW = re.compile(r"refusing to allow .* to create or update workflow")
+
+
+class GitLogin(NamedTuple):
+    """A forge's token, as git sends it."""
+
+    origin: str
+    """The scheme, host and port that the token is for."""
+    user: str
+    token: RenewedToken
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +43,9 @@ class GitServer:
     """A repository on a server, with the token for it."""
 
     url: str = field(repr=False)
-    origin: str = ""
-    """The scheme, host and port that the token is for; empty: git uses its own credentials."""
-    token: str = field(default="", repr=False)
+    transport: Transport = field(default_factory=Transport)
+    login: GitLogin | None = None
+    """None: git uses its own credentials."""
 
     def branches(self, source: Source) -> dict[str, str]:
         """Return the tip of each branch.
@@ -73,27 +87,61 @@ class GitServer:
         return link[1] if link else ""
 
     def _git(self, source: Source, doing: str, arguments: Sequence[str], seconds: float = 600.0) -> str:
-        variables = {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo) / "objects")}
-        config: dict[str, str] = {}
-        if self.origin:
-            # The empty helper turns off the user's own, which would store the token in a file.
-            config = {"credential.helper": "", f"credential.{self.origin}.helper": _HELPER}
-            variables[_TOKEN_VARIABLE] = self.token
+        token = self.login.token.get() if self.login else ""
         try:
-            with _borrowing(source) as scratch:
-                return git(
-                    scratch, arguments, deadline=seconds, further=variables, config=config, with_errors=True
-                )
+            try:
+                return self._run(source, arguments, seconds, token)
+            except GitFailed as failed:
+                is_expired = _UNAUTHORIZED.search(failed.output)
+                if not (self.login and is_expired) or (renewed := self.login.token.get(token)) == token:
+                    raise
+                return self._run(source, arguments, seconds, renewed)
         except GitFailed as failed:
-            redact = Redactor(frozenset(filter(None, (self.token, *url_secrets(self.url)))))
+            redact = Redactor(url_secrets(self.url))
             if is_outage(failed.output):
                 raise Unavailable(
-                    "git remote", redact(failed.reason), "Check the network and the server"
+                    "git remote", redact(failed.reason), "Check the network and the server" + self._ignored()
                 ) from failed
-            whose = "the token" if self.origin else "git's credentials"
             reason = f"{doing} {without_login(self.url)} is refused:\n{redact(failed.output)}\n"
-            remedy = f"Check the rights of {whose}. Without write access, push to a fork: --pr-fork REMOTE"
-            raise BadInput("pull_request", reason, remedy) from failed
+            raise BadInput("pull_request", reason, self._remedy(failed.output)) from failed
+
+    def _run(self, source: Source, arguments: Sequence[str], seconds: float, token: str) -> str:
+        variables = {"GIT_OBJECT_DIRECTORY": str(common_directory(source.repo) / "objects")}
+        config: dict[str, str] = {}
+        if login := self.login:
+            # The empty helper turns off the user's own, which would store the token in a file.
+            config = {"credential.helper": "", f"credential.{login.origin}.helper": _HELPER % login.user}
+            variables[_TOKEN_VARIABLE] = token
+        with _borrowing(source) as scratch:
+            with (scratch / "config").open("a", errors="surrogateescape") as file:
+                file.write(self.transport.config_file(has_token=bool(token)))
+            return git(
+                scratch,
+                arguments,
+                deadline=seconds,
+                further=variables,
+                config=config,
+                with_errors=True,
+                directory=self.transport.directory,
+            )
+
+    def _remedy(self, output: str) -> str:
+        if _WORKFLOW.search(output):
+            return (
+                "Give the token the scope `workflow`, or the right to write workflows. "
+                "If a fork only lags behind, sync it"
+            )
+        whose = "the token" if self.login else "git's credentials"
+        fork = ". Without write access, push to a fork: --pr-fork REMOTE"
+        return f"Check the rights of {whose}{self._ignored() or fork}"
+
+    def _ignored(self) -> str:
+        if not self.transport.ignored:
+            return ""
+        return (
+            f". The clone's {', '.join(self.transport.ignored)} applies only to its owner's own fleet: "
+            "set it in the git worker's global configuration"
+        )
 
 
 @contextmanager

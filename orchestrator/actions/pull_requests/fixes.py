@@ -23,7 +23,6 @@ from codeconvoy.schemas.job_spec import JobSpec, SentFeedback
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
 from codeconvoy.schemas.results import PullRequestLink
 from codeconvoy.workers.git.forge.markdown import block, inline
-from codeconvoy.workers.git.forge.protocol import CommentKind
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 
@@ -86,7 +85,7 @@ class PullRequestWork:
             parts = [f"{role} has changed nothing."]
         if answer := TaskView(job, state).answer.strip():
             parts.append(block(answer, _ANSWER_CHARS))
-        if item.comment is None or item.comment.kind is not CommentKind.LINE:  # the reply is in no thread
+        if item.comment is None or not item.comment.thread:  # the reply is in no thread
             parts.insert(0, f"On the {inline(item.title, _LINE_CHARS)}:")
         return "\n\n".join((*parts, reply_marker(item)))
 
@@ -106,7 +105,7 @@ async def find_workspace(fleet: Fleet, wanted: str | None) -> str:
             if (
                 link
                 and link.number
-                and (wanted is None or wanted.lstrip("#").rstrip("/") in (str(link.number), link.url))
+                and (wanted is None or wanted.lstrip("#!").rstrip("/") in (str(link.number), link.url))
             ):
                 if wanted is None:
                     return job.spec.workspace

@@ -42,7 +42,7 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
             raise BadInput(
                 f"--issue {number}", f"{issue.url} is closed", "Reopen it, or give its text as a goal"
             )
-        text = _visible("\n\n".join(filter(None, (issue.title.strip(), issue.body.strip()))))
+        text = visible_text("\n\n".join(filter(None, (issue.title.strip(), issue.body.strip()))))
         if (size := len(text.encode())) > MAX_ISSUE_BYTES:
             reason = f"it has {size:,} bytes, more than {MAX_ISSUE_BYTES:,}"
             raise BadInput(f"--issue {number}", reason, "Give a summary of it as a goal")
@@ -50,7 +50,7 @@ async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[st
     return goals
 
 
-def _visible(text: str) -> str:
+def visible_text(text: str) -> str:
     """Drop the characters that a terminal would not show, so that the agent gets what its user has read."""
     spaced = "".join(" " if c.isspace() and c not in "\n\t" else c for c in text.replace("\r\n", "\n"))
     return "".join(

@@ -15,6 +15,7 @@ from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.remotes import find_target
 from codeconvoy.workers.git.source import open_source, ref_name
+from codeconvoy.workers.git.transport import read_transport
 
 
 def goals_of_issues(
@@ -28,9 +29,10 @@ def goals_of_issues(
     """
     source = open_source(repository, "HEAD", cache)
     url = find_target(source, ref_name(source, "HEAD"), PullRequestSpec(remote=remote)).base_url
+    host = require_host(url, os.environ, read_transport(source, follows_user=True).host_name)
 
     async def read() -> list[IssueGoal]:
-        async with open_forge(require_host(url, os.environ), url) as forge:
+        async with open_forge(host, url) as forge:
             return await read_issues(forge, numbers, trusted)
 
     goals = asyncio.run(read())

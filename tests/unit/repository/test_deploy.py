@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.git.forge import hosts
 from codeconvoy.workers.roles.registry import builtin_roles, load_roles
 from tests.support.command_line import Command
 from tests.support.pages import ROOT, check_command
@@ -67,8 +68,28 @@ def test_every_command_is_one(name: str) -> None:
 
 def test_every_variable_is_a_setting() -> None:
     set_here = {key for service in processes().values() for key in service["environment"]}
-    assert set_here <= variables()
+    assert (
+        set_here - {key for key in processes()["git"]["environment"] if "CONVOY_" not in key} <= variables()
+    )
     assert {"CONVOY_KAFKA", "CONVOY_REDIS", "CONVOY_PREFIX", "CONVOY_PARTITIONS"} <= set_here
+
+
+def test_only_the_command_and_the_git_worker_get_forges_and_credentials() -> None:
+    read = set(re.findall(r'"((?:GH|GL|GIT[A-Z]+|CI)_[A-Z_]+)"', Path(hosts.__file__).read_text()))
+    needed = read - {"GH_NO_UPDATE_NOTIFIER", "GH_PROMPT_DISABLED"}
+    assert {"GH_TOKEN", "GITLAB_HOST"} <= needed
+    for name, service in compose()["services"].items():
+        passed = {key for key, value in service.get("environment", {}).items() if value == f"${{{key}:-}}"}
+        has_secrets = any(":/etc/codeconvoy/git:" in volume for volume in service.get("volumes", []))
+        assert (passed & needed, has_secrets) == (
+            (needed, True) if name in ("convoy", "git") else (set(), False)
+        )
+
+
+def test_the_guide_names_the_nodes_that_run_no_sandbox() -> None:
+    guide = " ".join((ROOT / "docs" / "guides" / "kubernetes.md").read_text().split())
+    for fact in ("Bottlerocket", "EKS Auto Mode", "Talos", "Linux 6.3", "containerd 2.0", "runc 1.2", "NFS"):
+        assert fact in guide
 
 
 def test_the_command_of_the_board_is_one() -> None:

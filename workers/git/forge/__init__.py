@@ -1,1 +1,1 @@
-"""Talks to the servers that host pull requests: GitHub, GitHub Enterprise and Gitea."""
+"""Talks to the servers that host pull requests: GitHub, GitLab and Gitea."""

@@ -1,6 +1,7 @@
 """Makes requests to a forge with gidgethub: pages, conditional requests, rate limits and errors."""
 
 import asyncio
+import json
 import logging
 import time
 from collections.abc import Iterator, Mapping
@@ -12,12 +13,13 @@ import gidgethub
 import httpx2
 import msgspec
 from gidgethub.abc import CACHE_TYPE, GitHubAPI
+from gidgethub.sansio import format_url
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
-from codeconvoy.workers.git.forge.hosts import ForgeHost
-from codeconvoy.workers.redact import Redactor
+from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind
+from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 SERVICE = "git forge"
 MAX_WAIT_SECONDS = 130.0
@@ -26,7 +28,12 @@ SECONDARY_LIMIT_SECONDS = 60.0
 """GitHub asks for this wait, doubled with each try, if its reply names none."""
 MAX_ITEMS = 20_000
 """The length of one list."""
+PAGE_SIZE = 100
+LOG_CHARS = 12_000
+"""The part of a job's log that an agent gets."""
 TRIES = 3
+_LOG_BYTES = 1_000_000
+_LOG_SECONDS = 120.0
 _RETRY_SECONDS = 1.0
 _JSON = "application/vnd.github+json, application/json"
 
@@ -40,6 +47,22 @@ class ForgeRefusal(BadInput):
     def __init__(self, status: int, reason: str, remedy: str) -> None:
         super().__init__("pull_request", reason, remedy)
         self.status = status
+
+    @property
+    def lacks_right(self) -> bool:
+        """Whether a right may be missing. Forges also answer 404 for what a token may not see."""
+        return self.status in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
+
+
+@contextmanager
+def skipping(source: str, skipped: list[str]) -> Iterator[None]:
+    """Leave the block if the token may not read a source of feedback, and add that to `skipped`."""
+    try:
+        yield
+    except ForgeRefusal as refusal:
+        if not refusal.lacks_right:
+            raise
+        skipped.append(f"{source}, which the token may not read (HTTP {refusal.status:d})")
 
 
 def rate_limit_wait(status: int, headers: Mapping[str, str], message: str, attempt: int) -> float | None:
@@ -61,8 +84,8 @@ class ForgeApi(GitHubAPI):
     """The REST API of one host. Its methods raise `ForgeRefusal` or `Unavailable`."""
 
     def __init__(self, client: httpx2.AsyncClient, host: ForgeHost, cache: CACHE_TYPE | None = None) -> None:
-        super().__init__("codeconvoy", oauth_token=host.token, base_url=host.api, cache=cache)
-        self.host, self._client, self._redact = host, client, Redactor(frozenset({host.token}))
+        super().__init__("codeconvoy", base_url=host.api, cache=cache)
+        self.host, self._client = host, client
 
     async def read(self, path: str, kind: type[T]) -> T:
         """Get one value."""
@@ -71,29 +94,48 @@ class ForgeApi(GitHubAPI):
 
     async def read_pages(self, path: str, kind: type[T], key: str | None = None) -> list[T]:
         """Get a list by following the `Link` headers. `key` is the field of each page that holds it."""
-        found: list[T] = []
+        found, length = list[T](), 0
+        query = f"{'&' if '?' in path else '?'}per_page={PAGE_SIZE}"
+        url: str | None = format_url(path + query, {}, base_url=self.base_url)
         with self._explained(f"GET {path}"):
-            async for item in self.getiter(path, accept=_JSON, iterable_key=key):
-                found.append(msgspec.convert(item, kind))
-                self.check_length(path, len(found))
+            while url:
+                page, following, _ = await self._make_request("GET", url, {}, b"", _JSON)
+                items = msgspec.convert(page, dict[str, Any])[key] if key else page
+                found += [msgspec.convert(item, kind) for item in msgspec.convert(items, list[Any])]
+                length += len(items) or PAGE_SIZE  # a page may be empty if its items are hidden
+                self.check_length(path, length)
+                if self._cache and not following and len(items) >= PAGE_SIZE:
+                    self._cache.pop(url, None)  # its ETag would stay the same when it gets a next page
+                url = following
         return found
 
     async def write(self, method: str, path: str, data: Mapping[str, object], kind: type[T]) -> T:
-        """Send a POST or a PATCH. It is only repeated after a rate limit, which has no effect."""
-        send = self.post if method == "POST" else self.patch
+        """Send a POST, a PUT or a PATCH. It is only repeated after a refusal, which has no effect."""
         with self._explained(f"{method} {path}"):
-            return msgspec.convert(await send(path, data=data, accept=_JSON), kind)
+            reply, _, _ = await self._make_request(method, path, {}, data, _JSON)
+            return msgspec.convert(reply, kind)
 
-    async def read_tail(self, path: str, size: int) -> str:
-        """Get the last bytes of a text. The client drops the token if it is redirected to another host."""
-        headers, tail = {"authorization": f"token {self.host.token}", "user-agent": self.requester}, b""
-        with self._explained(f"GET {path}"):
-            url = f"{self.base_url}{path}"
-            async with self._client.stream("GET", url, headers=headers, follow_redirects=True) as response:
+    async def read_log(self, path: str) -> str:
+        """Get the end of a job's log, or else why it is missing.
+
+        Logs expire, need a right of their own, and are often on another host, which a firewall may block.
+        """
+        headers, tail = {**self._authorization(await self._token()), "user-agent": self.requester}, b""
+        url = f"{self.base_url}{path}"
+        try:
+            # The client drops the token if it is redirected to another host.
+            async with (
+                asyncio.timeout(_LOG_SECONDS),
+                self._client.stream("GET", url, headers=headers, follow_redirects=True) as response,
+            ):
                 if not response.is_success:
-                    raise gidgethub.HTTPException(HTTPStatus(response.status_code))
+                    return _missing_log(f"{response.url.host} has answered with HTTP {response.status_code}")
                 async for part in response.aiter_bytes():
-                    tail = (tail + part)[-size:]
+                    tail = (tail + part)[-_LOG_BYTES:]
+        except httpx2.RequestError as error:
+            return _missing_log(f"{error.request.url.host} can't be reached ({type(error).__name__})")
+        except TimeoutError:
+            return _missing_log(f"it has not arrived within {_LOG_SECONDS:.0f} s")
         return tail.decode(errors="replace")
 
     def check_length(self, path: str, length: int) -> None:
@@ -109,12 +151,34 @@ class ForgeApi(GitHubAPI):
             if not _has_same_origin(url, self.base_url):  # a `Link` or a `Location` may name any host
                 reason = f"{self.host.url} refers to another host, {httpx2.URL(url).host}"
                 raise BadInput("pull_request", reason, "Use the forge's own address in the remote's URL")
-            response = await self._client.request(method, url, headers=headers, content=body)
+            response = await self._send(method, url, headers, body)
             moved = response.next_request  # a repository that was renamed
             if moved is None or moved.method != method:
                 break
             url = str(moved.url)
-        return response.status_code, response.headers, response.content
+        return response.status_code, response.headers, _with_message(response)
+
+    async def _send(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> httpx2.Response:
+        """Send a request, and once more if its token is refused and a new one can be had."""
+
+        async def send(token: str) -> httpx2.Response:
+            signed = {**headers, **self._authorization(token)}
+            return await self._client.request(method, url, headers=signed, content=body)
+
+        response = await send(token := await self._token())
+        if response.status_code == HTTPStatus.UNAUTHORIZED and (renewed := await self._token(token)) != token:
+            return await send(renewed)
+        return response
+
+    async def _token(self, refused: str = "") -> str:
+        try:
+            return await self.host.token.get_async(refused)
+        except Unavailable as error:  # a watch waits for it as for the forge
+            raise Unavailable(SERVICE, f"{self.host.token_source}: {error.reason}", error.remedy) from error
+
+    def _authorization(self, token: str) -> dict[str, str]:
+        # GitLab's own header, PRIVATE-TOKEN, would follow a redirect to another host.
+        return {"authorization": f"{'Bearer' if self.host.kind is ForgeKind.GITLAB else 'token'} {token}"}
 
     @override
     async def sleep(self, seconds: float) -> None:
@@ -158,7 +222,7 @@ class ForgeApi(GitHubAPI):
             raise Unavailable(SERVICE, reason, "Check the server and its address") from error
 
     def _quote(self, error: Any) -> str:
-        return self._redact(str(error) or type(error).__name__)[:MAX_QUOTE_CHARS]
+        return PATTERN_REDACTOR(str(error) or type(error).__name__)[:MAX_QUOTE_CHARS]
 
 
 _REMEDIES: Mapping[int, str] = {
@@ -166,6 +230,23 @@ _REMEDIES: Mapping[int, str] = {
     HTTPStatus.FORBIDDEN: "Give the token in {} the rights to write pull requests and to read issues",
     HTTPStatus.NOT_FOUND: "Check that it exists, and that the token in {} has access to it",
 }
+
+
+def _missing_log(reason: str) -> str:
+    logger.warning("going on without the log of a failed check: %s", reason)
+    return f"The log can't be read: {reason}"
+
+
+def _with_message(response: httpx2.Response) -> bytes:
+    """Return a reply's body. gidgethub only reads an error from `message`, and GitLab also uses `error`."""
+    if not response.is_client_error:
+        return response.content
+    try:
+        fields = msgspec.json.decode(response.content, type=dict[str, Any])
+    except msgspec.DecodeError:
+        return response.content
+    message = fields.get("message") or fields.get("error_description") or fields.get("error") or ""
+    return json.dumps({**fields, "message": str(message)}).encode()
 
 
 def _has_same_origin(url: str, other: str) -> bool:

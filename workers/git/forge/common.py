@@ -1,5 +1,7 @@
 """The requests and replies that GitHub and Gitea have in common."""
 
+import re
+from collections.abc import Sequence
 from http import HTTPStatus
 from urllib.parse import quote
 
@@ -18,11 +20,19 @@ from codeconvoy.workers.git.forge.protocol import (
     RepositoryName,
 )
 
+_BOT_NAME = re.compile(r"(?:\[bot\]|[-_]bot|\Agitea-actions)\Z|\A(?:project|group)_\d+_bot", re.IGNORECASE)
+
+
+def has_bot_name(login: str) -> bool:
+    """Return whether a login is named like a bot. Gitea marks none, and a bot may use an ordinary account."""
+    return _BOT_NAME.search(login) is not None
+
 
 class UserJson(msgspec.Struct):
     """A user in a reply."""
 
     login: str = ""
+    type: str = ""
 
 
 class PostJson(msgspec.Struct, kw_only=True):
@@ -39,9 +49,42 @@ class PostJson(msgspec.Struct, kw_only=True):
         """The login of its author."""
         return self.user.login if self.user else ""
 
+    @property
+    def is_by_bot(self) -> bool:
+        """Whether its author is a program."""
+        return self.user is not None and (self.user.type == "Bot" or has_bot_name(self.user.login))
+
     def as_comment(self, kind: CommentKind, *, is_settled: bool = False) -> ForgeComment:
         """Convert it to a comment on no line."""
-        return ForgeComment(kind, self.id, self.author, self.body or "", self.html_url, is_settled=is_settled)
+        body, url = self.body or "", self.html_url
+        return ForgeComment(
+            kind, self.id, self.author, body, url, is_settled=is_settled, is_bot=self.is_by_bot
+        )
+
+
+class ReviewJson(PostJson, kw_only=True):
+    """A review in a reply."""
+
+    state: str
+    dismissed: bool = False
+    """Gitea's field. GitHub has a state for it."""
+
+
+def summaries_of(reviews: Sequence[ReviewJson]) -> list[ForgeComment]:
+    """Convert the submitted reviews, which forges list the oldest first."""
+    approvals = {one.author: i for i, one in enumerate(reviews) if one.state == "APPROVED"}
+    return [
+        one.as_comment(
+            CommentKind.REVIEW,
+            is_settled=one.dismissed
+            or one.state == "DISMISSED"
+            or i <= approvals.get(one.author, -1)
+            # A review bot sums up each push, also that of a fix.
+            or (one.is_by_bot and one.state not in ("CHANGES_REQUESTED", "REQUEST_CHANGES")),
+        )
+        for i, one in enumerate(reviews)
+        if one.state != "PENDING"
+    ]
 
 
 class RepositoryJson(msgspec.Struct):
@@ -150,7 +193,7 @@ class RestForge(Forge):
             path = f"{self._path}/collaborators/{quote(login, safe='')}/permission"
             return (await self._api.read(path, _Permission)).permission in ("write", "admin", "owner")
         except ForgeRefusal as refusal:
-            if refusal.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
+            if not refusal.lacks_right:
                 raise
             return None if refusal.status == HTTPStatus.FORBIDDEN else False
 
@@ -170,6 +213,10 @@ class RestForge(Forge):
     @override
     async def pull_request(self, number: int) -> PullRequest:
         return (await self._api.read(f"{self._path}/pulls/{number}", PullJson)).convert()
+
+    @override
+    async def hunk_of(self, comment: ForgeComment) -> str:
+        return comment.hunk
 
     @override
     async def set_body(self, pull: PullRequest, body: str) -> None:

@@ -1,6 +1,6 @@
 """Opens the client of a forge."""
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 
 import httpx2
@@ -10,12 +10,17 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.gitea import GiteaForge
 from codeconvoy.workers.git.forge.github import GitHubForge
-from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind, find_host
-from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.forge.gitlab import GitLabForge
+from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind, HostName, find_host
+from codeconvoy.workers.git.forge.protocol import Forge, RepositoryName
 from codeconvoy.workers.git.remotes import without_login
 
 _TIMEOUT = httpx2.Timeout(60.0, connect=10.0)
-_FORGES = {ForgeKind.GITHUB: GitHubForge, ForgeKind.GITEA: GiteaForge}
+_FORGES: Mapping[ForgeKind, Callable[[ForgeApi, RepositoryName], Forge]] = {
+    ForgeKind.GITHUB: GitHubForge,
+    ForgeKind.GITEA: GiteaForge,
+    ForgeKind.GITLAB: GitLabForge,
+}
 
 
 @asynccontextmanager
@@ -27,15 +32,16 @@ async def open_forge(host: ForgeHost, url: str, cache: CACHE_TYPE | None = None)
         yield _FORGES[host.kind](ForgeApi(client, host, cache), repository)
 
 
-def require_host(url: str, environment: Mapping[str, str]) -> ForgeHost:
+def require_host(url: str, environment: Mapping[str, str], host_name: HostName | None = None) -> ForgeHost:
     """Return the forge that a remote is on.
 
     Raises:
         BadInput: it is on no known forge, or that has no token.
     """
-    if (host := find_host(url, environment)) is None:
+    if (host := find_host(url, environment, host_name)) is None:
         remedy = (
-            "For Gitea, set GITEA_INSTANCE_URL and GITEA_TOKEN; for GitHub Enterprise, run `gh auth login`"
+            "For GitLab, set GITLAB_TOKEN, and GITLAB_HOST if it is self-managed; for Gitea, "
+            "GITEA_INSTANCE_URL and GITEA_TOKEN; for GitHub Enterprise, run `gh auth login`"
         )
         raise BadInput("pull_request.remote", f"{without_login(url)} is on no known forge", remedy)
     return host

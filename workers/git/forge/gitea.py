@@ -11,8 +11,15 @@ import msgspec
 from typing_extensions import override
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.git.forge.api import ForgeRefusal
-from codeconvoy.workers.git.forge.common import PostJson, PullJson, RestForge, UserJson
+from codeconvoy.workers.git.forge.api import ForgeRefusal, skipping
+from codeconvoy.workers.git.forge.common import (
+    PostJson,
+    PullJson,
+    RestForge,
+    ReviewJson,
+    UserJson,
+    summaries_of,
+)
 from codeconvoy.workers.git.forge.protocol import (
     CodeLocation,
     CommentKind,
@@ -27,11 +34,9 @@ _DRAFT = "WIP: "
 _DRAFT_PREFIX = re.compile(r"\A(?:WIP:|\[WIP\])\s*", re.IGNORECASE)
 
 
-class _Review(PostJson, kw_only=True):
-    state: str
+class _Review(ReviewJson, kw_only=True):
     commit_id: str = ""
     comments_count: int = 0
-    dismissed: bool = False
 
 
 class _LineComment(PostJson, kw_only=True):
@@ -133,38 +138,23 @@ class GiteaForge(RestForge):
         await self._api.write("PATCH", f"{self._path}/pulls/{pull.number}", {"title": title}, PullJson)
 
     @override
-    async def comments(self, pull: PullRequest) -> Sequence[ForgeComment]:
-        path, found = f"{self._path}/pulls/{pull.number}/reviews", list[ForgeComment]()
-        resolved: set[tuple[str, int]] = set()
-        for review in await self._pages(f"{path}?{_LIMIT}", list[_Review], list):
-            if review.state == "PENDING":
-                continue
-            is_settled = review.dismissed or review.state == "APPROVED"
-            found.append(review.as_comment(CommentKind.REVIEW, is_settled=is_settled))
-            if review.comments_count:
-                for one in await self._api.read(f"{path}/{review.id}/comments", list[_LineComment]):
-                    # The comment's own commit is the one that wrote the line, where it may have had
-                    # another number.
-                    location = CodeLocation(review.commit_id or one.commit_id, one.path, one.position)
-                    thread, plain = one.position or -one.original_position, one.as_comment(CommentKind.LINE)
-                    found.append(replace(plain, location=location, hunk=one.diff_hunk, thread=thread))
-                    if one.resolver is not None:
-                        resolved.add((one.path, thread))
-        others = await self._api.read(f"{self._path}/issues/{pull.number}/comments", list[PostJson])
-        return [
-            *(
-                replace(one, is_settled=(one.location.path, one.thread) in resolved) if one.location else one
-                for one in found
-            ),
-            *(one.as_comment(CommentKind.CONVERSATION) for one in others),
-        ]
+    async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
+        found: list[ForgeComment] = []
+        with skipping("reviews", skipped):
+            found += await self._reviews(pull)
+        with skipping("comments in the conversation", skipped):
+            others = await self._api.read(f"{self._path}/issues/{pull.number}/comments", list[PostJson])
+            found += [one.as_comment(CommentKind.CONVERSATION) for one in others]
+        return found
 
     @override
-    async def failed_checks(self, commit: str) -> Sequence[FailedCheck]:
-        path = f"{self._path}/commits/{commit}/status?{_LIMIT}"
+    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
+        path, statuses = f"{self._path}/commits/{pull.commit}/status?{_LIMIT}", []
+        with skipping("commit statuses", skipped):
+            statuses = await self._pages(path, _Statuses, lambda page: page.statuses or [])
         return [
-            FailedCheck(one.context, commit, one.target_url, one.description)
-            for one in await self._pages(path, _Statuses, lambda page: page.statuses or [])
+            FailedCheck(one.context, pull.commit, one.target_url, one.description)
+            for one in statuses
             if one.status in ("failure", "error")
         ]
 
@@ -176,10 +166,28 @@ class GiteaForge(RestForge):
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
         data: dict[str, object] = {"event": "COMMENT", "body": body}
         if to is not None and to.location is not None:
-            side = "new_position" if to.thread > 0 else "old_position"
-            comment = {"path": to.location.path, side: abs(to.thread), "body": body}
+            line = int(to.thread.partition(":")[0])
+            side = "new_position" if line > 0 else "old_position"
+            comment = {"path": to.location.path, side: abs(line), "body": body}
             data = {"event": "COMMENT", "commit_id": to.location.commit, "comments": [comment]}
         await self._api.write("POST", f"{self._path}/pulls/{pull.number}/reviews", data, PostJson)
+
+    async def _reviews(self, pull: PullRequest) -> list[ForgeComment]:
+        """List the summaries and the comments on lines. A thread is a line, negative in the old file."""
+        path, on_lines, resolved = f"{self._path}/pulls/{pull.number}/reviews", [], set()
+        reviews = await self._pages(f"{path}?{_LIMIT}", list[_Review], list)
+        for review in reviews:
+            if review.comments_count and review.state != "PENDING":
+                for one in await self._api.read(f"{path}/{review.id}/comments", list[_LineComment]):
+                    # The comment's own commit is the one that wrote the line, where it may have had
+                    # another number.
+                    location = CodeLocation(review.commit_id or one.commit_id, one.path, one.position)
+                    thread = f"{one.position or -one.original_position}:{one.path}"
+                    plain = one.as_comment(CommentKind.LINE)
+                    on_lines.append(replace(plain, location=location, hunk=one.diff_hunk, thread=thread))
+                    if one.resolver is not None:
+                        resolved.add(thread)
+        return summaries_of(reviews) + [replace(one, is_settled=one.thread in resolved) for one in on_lines]
 
     async def _pages(self, path: str, kind: type[T], items_of: Callable[[T], Sequence[Any]]) -> list[Any]:
         """Read pages until one has nothing new. Not all lists have a `Link`, and servers limit the size."""

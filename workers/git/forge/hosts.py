@@ -6,23 +6,35 @@ anybody who submits a job can choose the URL.
 
 import re
 import shutil
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from urllib.parse import urlsplit
+from typing import Self
 
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.forge.address import Address, ssh_destination
 from codeconvoy.workers.git.forge.protocol import RepositoryName
 from codeconvoy.workers.git.remotes import without_login
-from codeconvoy.workers.git.transfer import GitServer
+from codeconvoy.workers.git.transfer import GitLogin, GitServer
+from codeconvoy.workers.git.transport import Transport
 from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, command_token
 
 GITHUB = "https://github.com"
+GITLAB = "https://gitlab.com"
 _CLOUD_TOKENS = ("GH_TOKEN", "GITHUB_TOKEN")
 _SERVER_TOKENS = ("GH_ENTERPRISE_TOKEN", "GITHUB_ENTERPRISE_TOKEN")
+_GITLAB_TOKENS = ("GITLAB_TOKEN", "GITLAB_ACCESS_TOKEN")
+_GITLAB_HOSTS = ("GITLAB_HOST", "GITLAB_URI", "GL_HOST", "GITLAB_URL", "CI_SERVER_URL")
+"""The variables of glab, of python-gitlab and of GitLab's CI. With any, the token is not for gitlab.com."""
+_COMMAND = "_COMMAND"
+"""Makes of a token's variable that of a command which prints the token."""
 _GH_SECONDS = 30.0
-_NAME = re.compile(r"(?!\.\.?/)([\w.-]+)/(?!\.\.?\Z)([\w.-]+)", re.ASCII)
+_SEGMENT = re.compile(r"(?!(?:\.\.?|-)\Z)[\w.-]+", re.ASCII)
 _TOKEN = re.compile(r"[!-~]+")
+
+HostName = Callable[[str], str]
+"""Returns the host that ssh connects to for `[user@]host`."""
 
 
 class ForgeKind(StrEnum):
@@ -30,31 +42,7 @@ class ForgeKind(StrEnum):
 
     GITHUB = "GitHub"
     GITEA = "Gitea"
-
-
-@dataclass(frozen=True, slots=True)
-class _Address:
-    """The parts of a URL, or of `user@host:path`."""
-
-    scheme: str
-    host: str
-    port: int | None
-    path: str
-
-    @classmethod
-    def of(cls, url: str) -> "_Address":
-        parts = urlsplit(url if "://" in url else "ssh://" + url.replace(":", "/", 1))
-        port = None if parts.port == {"https": 443, "http": 80}.get(parts.scheme) else parts.port
-        return cls(parts.scheme, parts.hostname or "", port, parts.path.strip("/"))
-
-    @property
-    def is_web(self) -> bool:
-        return self.scheme in ("http", "https")
-
-    @property
-    def authority(self) -> str:
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{host}:{self.port}" if self.port else host
+    GITLAB = "GitLab"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,82 +52,124 @@ class ForgeHost:
     kind: ForgeKind
     url: str
     """The address of its pages, without a slash at the end."""
-    token: str = field(repr=False)
+    token: RenewedToken = field(repr=False)
     token_source: str
     """The variable or the program that the token is from, for messages."""
-    ssh_host: str = ""
-    """Another name under which it serves git."""
+    ssh_hosts: tuple[str, ...] = ()
+    """Other names under which it serves git."""
 
     @property
     def api(self) -> str:
         """The base URL of the REST API."""
-        if self.kind is ForgeKind.GITEA:
-            return f"{self.url}/api/v1"
-        own = _Address.of(self.url)
+        if self.kind is not ForgeKind.GITHUB:
+            return f"{self.url}/api/{'v1' if self.kind is ForgeKind.GITEA else 'v4'}"
+        own = Address.of(self.url)
         return f"https://api.{own.host}" if _is_cloud(own.host) else f"{self.url}/api/v3"
 
     def name_of(self, url: str) -> RepositoryName | None:
         """Return the repository that a remote's URL names; None if it is not on this forge."""
-        own, other = _Address.of(self.url), _Address.of(url)
+        own, other = Address.of(self.url), Address.of(url)
         if other.is_web:
             is_here = other.authority == own.authority and f"{other.path}/".startswith(_folder(own.path))
             path = other.path.removeprefix(_folder(own.path))
         else:
-            is_here, path = other.host in (own.host, self.ssh_host), other.path
-        found = _NAME.fullmatch(path.removesuffix(".git")) if is_here else None
-        return RepositoryName(found[1], found[2]) if found else None
+            is_here, path = other.host in (own.host, *self.ssh_hosts), other.path
+        *groups, name = parts = path.removesuffix(".git").split("/")
+        has_owner = len(groups) == 1 or (bool(groups) and self.kind is ForgeKind.GITLAB)
+        is_valid = is_here and has_owner and all(map(_SEGMENT.fullmatch, parts))
+        return RepositoryName("/".join(groups), name) if is_valid else None
 
-    def git_server(self, url: str) -> GitServer:
+    def with_alias(self, url: str, host_name: HostName | None) -> Self:
+        """Return the forge with a remote's host as a further name, if ssh resolves that to this forge."""
+        if self.name_of(url) or not self.name_of(_resolved(url, host_name)):
+            return self
+        return replace(self, ssh_hosts=(*self.ssh_hosts, Address.of(url).host))
+
+    def git_server(self, url: str, transport: Transport) -> GitServer:
         """Return a remote with the token, if git reaches it at the very address that the token is for."""
-        own, other = _Address.of(self.url), _Address.of(url)
+        own, other = Address.of(self.url), Address.of(url)
         if (other.scheme, other.authority) != (own.scheme, own.authority):
-            return GitServer(url)
-        return GitServer(without_login(url), f"{own.scheme}://{own.authority}", self.token)
+            return GitServer(url, transport)
+        user = "oauth2" if self.kind is ForgeKind.GITLAB else "x-access-token"
+        login = GitLogin(f"{own.scheme}://{own.authority}", user, self.token)
+        return GitServer(without_login(url), transport, login)
 
 
-def find_host(url: str, environment: Mapping[str, str]) -> ForgeHost | None:
+def find_host(
+    url: str, environment: Mapping[str, str], host_name: HostName | None = None
+) -> ForgeHost | None:
     """Return the forge that a remote is on; None if its host is no known forge.
+
+    Args:
+        url: the remote.
+        environment: names forges, and holds their tokens.
+        host_name: resolves ssh's aliases. Only the remotes of a clone are resolved.
 
     Raises:
         BadInput: the forge has no token, or a token is set without its host.
     """
     try:
-        remote = _Address.of(url)
+        Address.of(url)
     except ValueError as error:
         raise BadInput("pull_request.remote", "its URL is invalid", "Correct its host and port") from error
+    if host := _host_of(url, environment):
+        return host
+    real = _resolved(url, host_name)
+    if real != url and (host := _host_of(real, environment)):
+        return replace(host, ssh_hosts=(*host.ssh_hosts, Address.of(url).host))
+    _check_tokens_have_hosts(Address.of(real), environment)
+    return None
+
+
+def _resolved(url: str, host_name: HostName | None) -> str:
+    """Return a remote's URL with the real host in place of an alias of ssh."""
+    destination, remote = ssh_destination(url), Address.of(url)
+    name = host_name(destination) if host_name and destination else ""
+    if name in ("", remote.host):
+        return url
+    return f"ssh://{replace(remote, host=name).authority}/{remote.path}"
+
+
+def _host_of(url: str, environment: Mapping[str, str]) -> ForgeHost | None:
     known = [host for host in _configured_hosts(environment) if host.name_of(url)]
     for host in known:
-        if host.token:
+        if environment.get(host.token_source, "").strip():
             return _checked(host)
-    # gh is logged in by host name, and only uses HTTPS.
-    address = known[0].url if known else f"https://{remote.authority if remote.is_web else remote.host}"
     if not known or known[0].kind is ForgeKind.GITHUB:
-        ssh_host = known[0].ssh_host if known else ""
-        token = _token_of_gh(_Address.of(address).authority, environment)
-        host = ForgeHost(ForgeKind.GITHUB, address, token, "gh auth token", ssh_host)
+        # gh is logged in by host name, and only uses HTTPS.
+        remote = Address.of(url)
+        address = known[0].url if known else f"https://{remote.authority if remote.is_web else remote.host}"
+        token = _token_of_gh(Address.of(address).authority, environment)
+        ssh_hosts = known[0].ssh_hosts if known else ()
+        host = ForgeHost(ForgeKind.GITHUB, address, _fixed(token), "gh auth token", ssh_hosts)
         if token and host.name_of(url):
             return _checked(host)
     if known:
         login = ", or run `gh auth login`" if known[0].kind is ForgeKind.GITHUB else ""
         remedy = f"Set {known[0].token_source}{login}. On a standing fleet, the git worker needs it, too"
         raise BadInput("pull_request", f"there is no token for {known[0].url}", remedy)
-    _check_tokens_have_hosts(remote, environment)
     return None
 
 
 def _configured_hosts(environment: Mapping[str, str]) -> Iterator[ForgeHost]:
-    """Yield the forges that the environment names, each with its token, which may be empty."""
+    """Yield the forges that the environment names. The variable of a forge's token may be unset."""
 
     def host(kind: ForgeKind, url: str, names: tuple[str, ...], ssh_host: str = "") -> ForgeHost:
-        name = next((name for name in names if environment.get(name)), names[0])
-        return ForgeHost(kind, url, environment.get(name, "").strip(), name, ssh_host)
+        source = _token_source(environment, names) or names[0]
+        value = environment.get(source, "").strip()
+        token = command_token(value, source) if source.endswith(_COMMAND) else _fixed(value)
+        ssh_hosts = (ssh_host.partition(":")[0].lower(),) if ssh_host else ()
+        return ForgeHost(kind, url, token, source, ssh_hosts)
 
     if gitea := _setting(environment, "GITEA_INSTANCE_URL"):
-        ssh_host = environment.get("GITEA_INSTANCE_SSH_HOST", "").partition(":")[0].lower()
-        yield host(ForgeKind.GITEA, gitea, ("GITEA_TOKEN",), ssh_host)
+        yield host(ForgeKind.GITEA, gitea, ("GITEA_TOKEN",), environment.get("GITEA_INSTANCE_SSH_HOST", ""))
+    if _token_source(environment, _GITLAB_TOKENS):  # without a token, the branch is only pushed
+        gitlab = next(filter(None, (_setting(environment, name) for name in _GITLAB_HOSTS)), GITLAB)
+        ssh_host = environment.get("GITLAB_SSH_HOST") or "altssh.gitlab.com" * (gitlab == GITLAB)
+        yield host(ForgeKind.GITLAB, gitlab.removesuffix("/api/v4"), _GITLAB_TOKENS, ssh_host)
     cloud_tokens: tuple[str, ...] = _CLOUD_TOKENS
     if (named := _setting(environment, "GH_HOST")) not in ("", GITHUB):
-        is_cloud = _is_cloud(_Address.of(named).host)
+        is_cloud = _is_cloud(Address.of(named).host)
         yield host(ForgeKind.GITHUB, named, _CLOUD_TOKENS if is_cloud else _SERVER_TOKENS)
         cloud_tokens = () if is_cloud else cloud_tokens
     # In a workflow, these variables hold the token of the server that runs it.
@@ -147,10 +177,18 @@ def _configured_hosts(environment: Mapping[str, str]) -> Iterator[ForgeHost]:
         kind = ForgeKind.GITEA if environment.get("GITEA_ACTIONS") else ForgeKind.GITHUB
         yield host(kind, runner, _CLOUD_TOKENS)
         cloud_tokens = ()
-    if cloud_tokens:
-        yield host(ForgeKind.GITHUB, GITHUB, cloud_tokens, "ssh.github.com")
-    else:
-        yield ForgeHost(ForgeKind.GITHUB, GITHUB, "", "GH_HOST=github.com", "ssh.github.com")
+    # If those variables are for another host, the remedy names the setting that changes it.
+    yield host(ForgeKind.GITHUB, GITHUB, cloud_tokens or ("GH_HOST=github.com",), "ssh.github.com")
+
+
+def _token_source(environment: Mapping[str, str], names: tuple[str, ...]) -> str:
+    """Return the first of a token's variables that is set, preferring a command; empty if none is."""
+    sources = (*(name + _COMMAND for name in names), *names)
+    return next((name for name in sources if environment.get(name, "").strip()), "")
+
+
+def _fixed(token: str) -> RenewedToken:
+    return RenewedToken(lambda: token, CACHE_SECONDS)
 
 
 def _setting(environment: Mapping[str, str], name: str) -> str:
@@ -158,7 +196,7 @@ def _setting(environment: Mapping[str, str], name: str) -> str:
     if not (value := environment.get(name, "").strip()):
         return ""
     try:
-        address = _Address.of(value if "://" in value else f"https://{value}")
+        address = Address.of(value if "://" in value else f"https://{value}")
     except ValueError:
         address = None
     if address is None or not address.is_web or not address.host:
@@ -182,18 +220,19 @@ def _token_of_gh(host: str, environment: Mapping[str, str]) -> str:
 
 
 def _checked(host: ForgeHost) -> ForgeHost:
-    if not _TOKEN.fullmatch(host.token):  # the HTTP client's own error would quote it
+    try:
+        token = host.token.get()
+    except Unavailable as error:  # a job would wait for a command that may never work
+        raise BadInput(host.token_source, error.reason, error.remedy) from error
+    if not _TOKEN.fullmatch(token):  # the HTTP client's own error would quote it
         raise BadInput(host.token_source, "the token holds spaces or other than ASCII", "Copy it again")
     return host
 
 
-def _check_tokens_have_hosts(remote: _Address, environment: Mapping[str, str]) -> None:
+def _check_tokens_have_hosts(remote: Address, environment: Mapping[str, str]) -> None:
     """Refuse to only push if the user has set a token, and so expects a pull request."""
-    for token, variable in (
-        ("GITEA_TOKEN", "GITEA_INSTANCE_URL"),
-        *((one, "GH_HOST") for one in _SERVER_TOKENS),
-    ):
-        if environment.get(token) and not environment.get(variable):
+    for names, variable in ((("GITEA_TOKEN",), "GITEA_INSTANCE_URL"), (_SERVER_TOKENS, "GH_HOST")):
+        if (token := _token_source(environment, names)) and not environment.get(variable):
             url = f"{remote.scheme}://{remote.authority}" if remote.is_web else f"https://{remote.host}"
             reason = f"it is not set, so {token} is sent to no host"
             raise BadInput(variable, reason, f"If the token is for this remote, set {variable}={url}")

@@ -10,6 +10,7 @@ class RepositoryName(NamedTuple):
     """A repository on a forge."""
 
     owner: str
+    """A user or an organisation; on GitLab, also a path of nested groups."""
     name: str
 
     def __str__(self) -> str:
@@ -87,10 +88,11 @@ class ForgeComment:
     """The line as its author saw it, which stays valid if the comment is outdated."""
     hunk: str = ""
     """The part of the diff that ends with that line."""
-    thread: int = 0
-    """The target of a reply: on GitHub the id of the thread's first comment, on Gitea its signed line."""
+    thread: str = ""
+    """The same for all comments of a thread, and the target of a reply; empty: it is in no thread."""
     is_settled: bool = False
-    """The comment's thread is resolved, or its review is dismissed or approves."""
+    """The comment's thread is resolved, or its review asks for nothing any more."""
+    is_bot: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +104,9 @@ class FailedCheck:
     url: str
     summary: str
     run: int = 0
-    """The id of GitHub's check run; 0: it is a commit status."""
-    has_log: bool = False
+    """The id of GitHub's check run, which has annotations."""
+    log: str = ""
+    """The path of its log in the API."""
 
 
 class Forge(Protocol):
@@ -154,12 +157,16 @@ class Forge(Protocol):
         """Make a pull request a draft, or ready for review."""
         ...
 
-    async def comments(self, pull: PullRequest) -> Sequence[ForgeComment]:
-        """List all comments."""
+    async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
+        """List all comments. A source that the token may not read is added to `skipped`."""
         ...
 
-    async def failed_checks(self, commit: str) -> Sequence[FailedCheck]:
-        """List the CI results of a commit whose latest run has failed."""
+    async def hunk_of(self, comment: ForgeComment) -> str:
+        """Return the part of the diff that ends with the line of a comment that `comments` has listed."""
+        ...
+
+    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
+        """List the CI results of the tip whose latest run has failed. `skipped` is as for `comments`."""
         ...
 
     async def output_of(self, check: FailedCheck) -> str:
@@ -167,5 +174,5 @@ class Forge(Protocol):
         ...
 
     async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
-        """Write a comment: in the thread of a comment on a line, else in the conversation."""
+        """Write a comment: in the thread of a comment that is in one, else in the conversation."""
         ...

@@ -18,6 +18,7 @@ from codeconvoy.workers.git.publish import branch_tip, move_branch
 from codeconvoy.workers.git.remotes import PullRequestTarget, find_target, without_login
 from codeconvoy.workers.git.source import Local, Source
 from codeconvoy.workers.git.transfer import GitServer
+from codeconvoy.workers.git.transport import read_transport
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.git.workspace_access import WorkspaceAccess
 
@@ -183,12 +184,16 @@ async def open_remote(
         Unavailable: a server can't be reached.
     """
     target = find_target(source, ref, wanted)
-    host = await asyncio.to_thread(find_host, target.base_url, environment)
+    transport = await asyncio.to_thread(read_transport, source, follows_user=access.identity.follows_user)
+    host_name = transport.host_name if isinstance(source.location, Local) else None
+    if host := await asyncio.to_thread(find_host, target.base_url, environment, host_name):
+        host = await asyncio.to_thread(host.with_alias, target.head_url, host_name)
     head = host.name_of(target.head_url) if host else None
     if host is not None and head is None:
         raise BadInput("pull_request.fork", f"it is no repository on {host.url}", "Name a fork on that forge")
     upstream, server = (
-        host.git_server(url) if host else GitServer(url) for url in (target.base_url, target.head_url)
+        host.git_server(url, transport) if host else GitServer(url, transport)
+        for url in (target.base_url, target.head_url)
     )
     bases = await asyncio.to_thread(upstream.branches, source)
     if target.base not in bases:

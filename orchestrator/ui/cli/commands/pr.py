@@ -7,6 +7,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from http import HTTPStatus
 from typing import Annotated, Any, TypeVar
 
 import typer
@@ -44,7 +45,7 @@ from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
-from codeconvoy.workers.git.forge.api import SERVICE
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeRefusal
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.hosts import ForgeHost
 from codeconvoy.workers.git.forge.protocol import Forge, PullRequest, PullRequestState
@@ -139,6 +140,10 @@ class _Fixer:
     stopped: str = ""
     """Why feedback is left."""
     has_failed: bool = False
+    skipped: Sequence[str] = ()
+    """The feedback that the last poll has left out."""
+    _unsent: dict[str, str] = field(default_factory=dict)
+    """The replies that the forge has refused, by the key of their feedback. Each poll tries them again."""
     _noted: set[str] = field(default_factory=set)
     _cache: dict[str, Any] = field(default_factory=dict)
 
@@ -165,7 +170,11 @@ class _Fixer:
     def fix_all(self) -> None:
         """Handle the feedback that is there now."""
         pull, items = self._ask(self._read)
-        if not items:
+        refused, self._unsent = self._unsent, {}
+        for item in items:
+            if item.key in refused:
+                self._send(pull, item, refused[item.key])
+        if not (items := [item for item in items if item.key not in refused]):
             return
         with stored_fleet(writes=True):
             while items and not self.stopped:
@@ -188,14 +197,19 @@ class _Fixer:
                     "replies": len(self.replied),
                     "spent_usd": self.spent if self.usd else None,
                     "stopped": self.stopped,
+                    "unsent_replies": len(self._unsent),
+                    "skipped": self.skipped,
                 }
             )
         else:
             done = f"{counted(self.rounds, 'round')}, {counted(len(self.replied), 'comment')} written"
-            outcome = done if self.rounds or self.replied else "no new feedback" * (not self.stopped)
-            parts = (f"{url} is {self.state}", outcome, self.stopped)
+            is_left = self.stopped or self._unsent
+            outcome = done if self.rounds or self.replied else "no new feedback" * (not is_left)
+            unsent = f"{counted(len(self._unsent), 'comment')} refused: run the command again"
+            skipped = (f"skipped the {line}" for line in self.skipped)
+            parts = (f"{url} is {self.state}", outcome, self.stopped, unsent * bool(self._unsent), *skipped)
             stdout().print(plain("; ".join(filter(None, parts))), soft_wrap=True)
-        if self.stopped or self.has_failed:
+        if self.stopped or self.has_failed or self._unsent:
             raise typer.Exit(1)
 
     async def _read(self, forge: Forge) -> tuple[PullRequest, list[Feedback]]:
@@ -204,19 +218,20 @@ class _Fixer:
         if pull.state is not PullRequestState.OPEN:
             return pull, []
         found = await read_feedback(forge, pull, self.trusted)
+        self.skipped = found.skipped
         for line in found.ignored:
-            if line not in self._noted:
-                print_note(f"Ignoring the {line}. --trust LOGIN overrides that")
-        self._noted.update(found.ignored)
+            self._note_once(f"Ignoring the {line}. --trust LOGIN overrides that")
+        for line in found.skipped:
+            self._note_once(f"Skipping the {line}")
         return pull, [item for item in found.items if item.key not in self.replied]
 
     def _reply(self, pull: PullRequest, items: Sequence[Feedback]) -> list[Feedback]:
         """Reply to the feedback that agents have worked on. Return what no agent has got yet."""
         self._settle()
-        unsent = []
+        new = []
         for item in items:
             if (attempt := self.work.attempt_at(item)) is None:
-                unsent.append(item)
+                new.append(item)
             elif not self.work.is_pushed and not self._push():
                 break
             elif (text := self.work.reply_to(item, *attempt)) is None:
@@ -225,9 +240,24 @@ class _Fixer:
                     f"the last fix ended {job.status}. Continue it: convoy retry {job.job_id[:SHORT_ID]}"
                 )
             else:
-                self._ask(partial(_send, pull, item, text))
-                self.replied.add(item.key)
-        return unsent
+                self._send(pull, item, text)
+        return new
+
+    def _send(self, pull: PullRequest, item: Feedback, text: str) -> None:
+        try:
+            self._ask(lambda forge: forge.reply(pull, item.comment, text))
+        except ForgeRefusal as refusal:
+            if refusal.status == HTTPStatus.UNAUTHORIZED:
+                raise
+            self._unsent[item.key] = text
+            self._note_once(f"The reply to the {item.title} has to wait: {refusal.reason}. {refusal.remedy}")
+        else:
+            self.replied.add(item.key)
+
+    def _note_once(self, note: str) -> None:
+        if note not in self._noted:
+            self._noted.add(note)
+            print_note(note)
 
     def _settle(self) -> None:
         """Read the workspace when none of its jobs is running, since only finished agents are resumed."""
@@ -293,10 +323,6 @@ class _Fixer:
                 return await work(forge)
 
         return asyncio.run(run())
-
-
-async def _send(pull: PullRequest, item: Feedback, text: str, forge: Forge) -> None:
-    await forge.reply(pull, item.comment, text)
 
 
 def _to_its_end(watch_job: Callable[[], object]) -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.git.forge.hosts import find_host
+from codeconvoy.workers.git.transport import Transport
 
 ALL = {
     "GH_TOKEN": "cloud",
@@ -12,6 +13,7 @@ ALL = {
     "GITEA_INSTANCE_URL": "https://tea.invalid:3000/git/",
     "GITEA_INSTANCE_SSH_HOST": "ssh.tea.invalid:2222",
     "GITEA_TOKEN": "tea",
+    "GITLAB_TOKEN": "lab",
 }
 
 
@@ -22,6 +24,8 @@ ALL = {
         ("https://ann:secret@GitHub.com:443/acme/shop/", "cloud", "https://api.github.com"),
         ("git@github.com:acme/shop.git", "cloud", "https://api.github.com"),
         ("ssh://git@ssh.github.com:443/acme/shop", "cloud", "https://api.github.com"),
+        ("git@gitlab.com:acme/shop.git", "lab", "https://gitlab.com/api/v4"),
+        ("ssh://git@altssh.gitlab.com:443/acme/shop.git", "lab", "https://gitlab.com/api/v4"),
         ("git@git.corp.invalid:acme/shop", "server", "https://git.corp.invalid/api/v3"),
         ("https://tea.invalid:3000/git/acme/shop.git", "tea", "https://tea.invalid:3000/git/api/v1"),
         ("ssh://git@ssh.tea.invalid:2222/acme/shop.git", "tea", "https://tea.invalid:3000/git/api/v1"),
@@ -29,8 +33,8 @@ ALL = {
 )
 def test_each_host_gets_its_own_token(url, token, api):
     host = find_host(url, ALL)
-    assert (host.token, host.api, str(host.name_of(url))) == (token, api, "acme/shop")
-    assert f"'{token}'" not in repr(host) + repr(host.git_server(url))
+    assert (host.token.get(), host.api, str(host.name_of(url))) == (token, api, "acme/shop")
+    assert f"'{token}'" not in repr(host) + repr(host.git_server(url, Transport()))
 
 
 @pytest.mark.parametrize(
@@ -40,6 +44,9 @@ def test_each_host_gets_its_own_token(url, token, api):
         "https://github.com@other.invalid/acme/shop",
         "https://github.com:8443/acme/shop",
         "https://github.com/../shop",
+        "https://github.com/acme/sub/shop",
+        "https://gitlab.com/acme/../shop",
+        "https://gitlab.com/shop",
         "https://tea.invalid/git/acme/shop",
         "https://tea.invalid:3000/gitx/acme/shop",
         "git@gitlab.invalid:group/sub/shop.git",
@@ -51,9 +58,9 @@ def test_other_hosts_get_none(url):
 
 def test_git_gets_the_token_only_at_the_address_that_it_is_for():
     host = find_host("https://github.com/acme/shop", ALL)
-    assert host.git_server("https://github.com/ann/shop").origin == "https://github.com"
+    assert host.git_server("https://github.com/ann/shop", Transport()).login.origin == "https://github.com"
     for url in ("http://github.com/ann/shop", "git@github.com:ann/shop", "https://other.invalid/ann/shop"):
-        assert host.git_server(url).token == ""
+        assert host.git_server(url, Transport()).login is None
 
 
 @pytest.mark.parametrize(
@@ -74,6 +81,7 @@ def test_the_token_of_another_github_is_not_for_github_com(named, url, api):
     ("url", "environment", "message"),
     [
         ("git@github.com:a/b", {}, "Set GH_TOKEN, or run `gh auth login`"),
+        ("git@github.com:a/b", {"GH_TOKEN_COMMAND": "exit 3"}, "GH_TOKEN_COMMAND: .* status 3"),
         ("git@github.com:a/b", {"GH_TOKEN": "one\ntwo"}, "the token holds spaces"),
         ("https://tea.invalid/a/b", {"GITEA_TOKEN": "t"}, "set GITEA_INSTANCE_URL=https://tea.invalid"),
         ("https://tea.invalid/a/b", {"GITEA_INSTANCE_URL": "tea.invalid"}, "Set GITEA_TOKEN"),
@@ -93,6 +101,26 @@ def test_gh_is_asked_only_for_its_logins(tmp_path):
     )
     (tmp_path / "gh").chmod(0o755)
     environment = {"PATH": str(tmp_path), "GH_HOST": "git.corp.invalid", "GH_ENTERPRISE_TOKEN": "server"}
-    assert find_host("git@github.com:a/b", environment).token == "login--hostname=github.com"
+    assert find_host("git@github.com:a/b", environment).token.get() == "login--hostname=github.com"
     assert find_host("https://logged.invalid/a/b", environment).api == "https://logged.invalid/api/v3"
     assert find_host("https://other.invalid/a/b", environment) is None
+
+
+@pytest.mark.parametrize("variable", ["GITLAB_HOST", "GITLAB_URL", "CI_SERVER_URL"])
+def test_the_token_of_a_self_managed_gitlab_is_only_for_it(variable):
+    environment = {"GITLAB_TOKEN": "lab", variable: "https://corp.invalid/lab"}
+    for url in ("https://corp.invalid/lab/acme/web/shop.git", "git@corp.invalid:acme/web/shop.git"):
+        host = find_host(url, environment)
+        assert (host.api, host.name_of(url)) == ("https://corp.invalid/lab/api/v4", ("acme/web", "shop"))
+    assert find_host("https://gitlab.com/acme/shop", environment) is None
+
+
+def test_gitlab_without_a_token_is_only_pushed_to():
+    assert find_host("https://gitlab.com/acme/shop", {}) is None
+
+
+def test_a_token_command_runs_only_for_its_host(tmp_path):
+    environment = {**ALL, "GITLAB_TOKEN_COMMAND": f"echo printed | tee {tmp_path}/ran"}
+    assert find_host("git@github.com:a/b", environment).token.get() == "cloud"
+    assert not (tmp_path / "ran").exists()
+    assert find_host("git@gitlab.com:a/b", environment).token.get() == "printed"

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 from markdown_it import MarkdownIt
@@ -49,3 +50,18 @@ def test_only_untouched_sections_are_replaced():
     assert [word in updated for word in (r"two \1", "Closes #1", "flaky", "one", "green")] == [1, 1, 1, 0, 0]
     assert updated_body(updated, new) == (updated, kept)
     assert updated_body(edited, {"check": "red"}) == (edited, [])
+
+
+@pytest.mark.parametrize(
+    "live",
+    ["/merge", "/Assign me", "  /close", "GL-12", "x/-/work_items/12", "[issue:12]", "Closes SHOP-12"],
+)
+def test_gitlab_finds_no_command_and_no_issue(live):
+    # Older servers look for quick actions with a pattern that ends a code block at any fence.
+    written = block(f"Done\n```\n\r{live}\n", 500)
+    assert live not in written and live in written.replace("\N{ZERO WIDTH SPACE}", "")
+
+
+def test_paths_and_standards_stay_as_they_are():
+    text = "Fix UTF-8 in webgl-2\n/usr/bin/env 2>&1"
+    assert defuse(text) == text

@@ -1,0 +1,211 @@
+"""The client of GitLab, against a stub."""
+
+import asyncio
+
+import pytest
+
+from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
+from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.git.forge.connect import open_forge, require_host
+from codeconvoy.workers.git.forge.protocol import CodeLocation, PullRequestState, RepositoryName
+from tests.support.forge_stub import TOKEN, Failure, Reply
+from tests.support.gitlab_stub import PROJECT, gitlab_stub
+
+SHOP, FORK = RepositoryName("acme/web", "shop"), RepositoryName("bot", "shop")
+TIP, BASE = "1" * 40, "0" * 40
+
+
+@pytest.fixture
+def stub(tmp_path, monkeypatch):
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    with gitlab_stub(tmp_path) as started:
+        yield started
+
+
+def ask(stub, work):
+    async def run():
+        url = f"{stub.url}/{PROJECT}.git"
+        async with open_forge(require_host(url, stub.environment), url) as forge:
+            return await work(forge)
+
+    return asyncio.run(run())
+
+
+def opened(stub, head=SHOP, title="Title", is_draft=False):
+    return ask(stub, lambda forge: forge.create(head, "convoy/x", "main", title, "Text", is_draft=is_draft))
+
+
+def feedback(stub, pull):
+    return ask(stub, lambda forge: read_feedback(forge, pull, ()))
+
+
+def answer(stub, pull, item):
+    ask(stub, lambda forge: forge.reply(pull, item.comment, f"Done\n\n<!-- convoy:reply {item.key} -->"))
+
+
+def with_pipeline(stub, sha=TIP, **fields):
+    pull = opened(stub)
+    stub.merge_requests[0]["head_pipeline"] = pipeline = stub.pipeline(sha, **fields)
+    return pull, pipeline
+
+
+def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
+    assert not opened(stub, title="[Draft] An agent's title").is_draft
+    pull = opened(stub, FORK, is_draft=True)
+    assert pull.is_draft and ask(stub, lambda forge: forge.pull_requests_of(FORK, "convoy/x")) == [pull]
+    ask(stub, lambda forge: forge.set_draft(pull, is_draft=False))
+    ask(stub, lambda forge: forge.set_body(pull, "New"))
+    now = ask(stub, lambda forge: forge.pull_request(pull.number))
+    assert (now.is_draft, now.title, now.body) == (False, "Title", "New")
+    with pytest.raises(BadInput, match=r"HTTP 409: .*already exists"):
+        opened(stub, FORK)
+    assert {header for _, _, header in stub.requests} == {f"Bearer {TOKEN}"}
+
+
+@pytest.mark.parametrize(("state", "ours"), [("locked", "open"), ("merged", "merged"), ("closed", "closed")])
+def test_the_states_of_a_merge_request(stub, state, ours):
+    opened(stub)
+    stub.merge_requests[0]["state"] = state
+    assert ask(stub, lambda forge: forge.pull_request(1)).state is PullRequestState(ours)
+
+
+def test_scopes_roles_and_forks_are_checked_without_writing(stub):
+    ask(stub, lambda forge: forge.check_access("main"))
+    ask(stub, lambda forge: forge.check_head(SHOP))
+    stub.levels["bot"], stub.scopes = 20, ["read_api", "write_repository"]
+    ask(stub, lambda forge: forge.check_head(FORK))
+    with pytest.raises(BadInput, match="role Developer"):
+        ask(stub, lambda forge: forge.check_head(SHOP))
+    with pytest.raises(BadInput, match="is no fork"):
+        ask(stub, lambda forge: forge.check_head(RepositoryName("other", "shop")))
+    with pytest.raises(BadInput, match=r"GITLAB_TOKEN: .*read_api.*scope `api`"):
+        ask(stub, lambda forge: forge.check_access("main"))
+    stub.failures = [Failure("/self$", Reply(400, {"message": "It is a token of OAuth"}))]
+    ask(stub, lambda forge: forge.check_access("main"))
+    assert all(request.startswith("GET") for request, _, _ in stub.requests)
+    with pytest.raises(BadInput, match="HTTP 403: It needs higher privileges"):
+        opened(stub)
+
+
+def test_developers_are_trusted_and_reporters_are_not(stub):
+    async def can_write(forge):
+        return [await forge.can_write(login) for login in ("ann", "rabbit", "eve", "outsider", "nobody", "")]
+
+    assert ask(stub, can_write) == [True, True, False, False, False, False]
+    stub.failures = [Failure("/members/", Reply(403, {"message": "403 Forbidden"}))]
+    assert ask(stub, lambda forge: forge.can_write("ann")) is None
+
+
+def test_issues_become_goals_unless_they_are_closed_or_confidential(stub):
+    stub.add_issue(1, "ann", "Own", None)
+    stub.add_issue(2, "eve", "Strange", "Text")
+    stub.add_issue(3, "ann", "Old", "", state="closed")
+    stub.add_issue(4, "ann", "A hole", "", confidential=True)
+    goals = ask(stub, lambda forge: read_issues(forge, [1, 2], ()))
+    assert [(one.text, one.doubt) for one in goals] == [
+        ("Own", ""),
+        ("Strange\n\nText", "eve has no write access"),
+    ]
+    for number, message in ((3, "is closed"), (4, "is confidential"), (5, "HTTP 404")):
+        with pytest.raises(BadInput, match=f"--issue {number}: .*{message}"):
+            ask(stub, lambda forge, number=number: read_issues(forge, [number], ()))
+
+
+def test_open_discussions_start_work_once(stub):
+    pull, at = opened(stub), {"base_sha": BASE, "head_sha": TIP, "old_path": "a/b.py", "new_path": "a/b.py"}
+    stub.files = {(TIP, "a/b.py"): b"one\ntwo\nthree\n", (BASE, "a/b.py"): b"gone\n"}
+    stub.discuss("ann", "Resolved", **at, new_line=1)["notes"][0]["resolved"] = True
+    stub.discuss("ann", "/convoy in a commit's title")["notes"][0]["system"] = True
+    stub.discuss("ann", "Thanks!")
+    stub.discuss("eve", "Stranger", **at, new_line=3)
+    of_bot = stub.discuss("rabbit", "Off by one", **at, new_line=2)
+    stub.note(of_bot, "ann", "changed this line in version 2 of the diff", system=True)
+    stub.discuss("ann", "Keep it", **at, old_line=1, new_line=None)
+    stub.note(stub.discuss("eve", "The name is odd"), "ann", "/convoy Do that")
+
+    found = feedback(stub, pull)
+    line, removed, command = found.items
+    assert line.comment.location == CodeLocation(TIP, "a/b.py", 2) and line.text.endswith("\n one\n two")
+    assert removed.comment.location.line == 0 and removed.text.endswith("\n-gone")
+    assert "\n\nDo that\n\n" in command.text and command.text.endswith("eve wrote:\n> The name is odd")
+    assert found.ignored == ["comment of eve on a/b.py:3: eve has no write access"]
+
+    for item in found.items:
+        answer(stub, pull, item)
+    stub.note(of_bot, "rabbit", "Thanks!")
+    assert feedback(stub, pull).items == [] and len(stub.discussions) == 7
+
+
+def test_failed_jobs_of_the_pipeline_and_of_its_children(stub):
+    pull, pipeline = with_pipeline(stub)
+    stub.job(pipeline, "green", status="success")
+    stub.job(pipeline, "optional", allow_failure=True)
+    stub.job(pipeline, "unlucky", failure_reason="runner_system_failure")
+    stub.job(pipeline, "tests", failure_reason="script_failure")
+    stub.job(child := stub.pipeline(TIP), "lint", log=b"too long")
+    stub.job(pipeline, "web", downstream_pipeline=child)
+    stub.job(foreign := stub.pipeline(TIP, project_id=3), "private", log=b"private")
+    stub.job(pipeline, "deploy", downstream_pipeline=foreign)
+    stub.external = [{"id": 1, "name": "jenkins", "status": "failed", "description": "Build 7"}]
+
+    found = feedback(stub, pull)
+    assert [item.text.removeprefix("Fix the failed CI check ") for item in found.items] == [
+        "'tests'\n\nscript_failure",
+        "'web: lint'\n\ntoo long",
+        "'deploy'",
+        "'jenkins'\n\nBuild 7",
+    ]
+    assert found.skipped == ["job 'unlucky', which has failed with runner_system_failure"]
+    for item in found.items:
+        answer(stub, pull, item)
+    assert feedback(stub, pull).items == []
+
+
+@pytest.mark.parametrize(
+    ("ref", "parent", "counts"),
+    [
+        ("convoy/x", TIP, False),
+        ("refs/merge-requests/1/merge", TIP, True),
+        ("refs/merge-requests/1/merge", "3" * 40, False),
+    ],
+)
+def test_the_pipeline_of_an_older_commit_starts_nothing(stub, ref, parent, counts):
+    pull, pipeline = with_pipeline(stub, "2" * 40, ref=ref)
+    stub.parents["2" * 40] = [BASE, parent]
+    stub.job(pipeline, "tests")
+    assert bool(feedback(stub, pull).items) == counts
+
+
+def test_invalid_ci_configuration_is_a_failed_check(stub):
+    pull, _ = with_pipeline(stub, yaml_errors="jobs:test config has no script")
+    assert feedback(stub, pull).items[0].text.endswith("has no script")
+
+
+def test_a_log_comes_from_its_store_without_the_token_and_without_the_clean_up(stub, tmp_path):
+    pull, pipeline = with_pipeline(stub)
+    lines = [
+        "00O section_start:1:step_script[collapsed=true]\r\x1b[0K",
+        "01O \x1b[31massert 1 ",
+        "01O+== 2\x1b[0m",
+        "00O section_end:2:step_script\r\x1b[0K",
+        "00O Uploading artifacts",
+        "00O \x1b[31;1mERROR: Job failed: exit code 1",
+    ]
+    log = "".join(f"2026-01-01T00:00:00.000001Z {line}\n" for line in lines).encode()
+    with gitlab_stub(tmp_path) as store:
+        store.failures = [Failure("/log", Reply(200, log))]
+        stub.logs[stub.job(pipeline, "tests")["id"]] = Reply(302, None, {"Location": f"{store.url}/log"})
+        [item] = feedback(stub, pull).items
+    assert item.text.endswith("'tests'\n\nassert 1 == 2\nERROR: Job failed: exit code 1")
+    assert store.requests == [("GET /log", 200, "")]
+
+
+def test_comments_are_handled_without_the_right_to_read_pipelines(stub):
+    pull, _ = with_pipeline(stub)
+    stub.discuss("ann", "/convoy Rename it")
+    stub.failures = [Failure("/jobs$", Reply(403, {"message": "403 Forbidden"}))]
+    refused = feedback(stub, pull)
+    del stub.merge_requests[0]["head_pipeline"]
+    for found in (refused, feedback(stub, pull)):
+        assert len(found.items) == 1 and "pipeline" in found.skipped[0]

@@ -1,0 +1,177 @@
+"""Reads the CI results of a commit on GitHub: commit statuses, check runs, and the jobs of Actions."""
+
+import re
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+import msgspec
+
+from codeconvoy.schemas.excerpts import last_lines, without_colours
+from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
+from codeconvoy.workers.git.forge.protocol import FailedCheck
+
+_ACTIONS = "github-actions"
+_FAILED = ("failure", "timed_out")
+_NO_VERDICT = ("skipped", "cancelled")
+_TIMESTAMP = re.compile(r"(?m)^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ")
+
+
+class _Status(msgspec.Struct):
+    state: str
+    context: str
+    description: str | None = None
+    target_url: str | None = None
+
+
+class _Output(msgspec.Struct, frozen=True):
+    title: str | None = None
+    summary: str | None = None
+    text: str | None = None
+
+
+class _App(msgspec.Struct):
+    slug: str = ""
+
+
+class _Suite(msgspec.Struct):
+    id: int
+
+
+class _Job(msgspec.Struct):
+    """A job of Actions. Its check run has the same id."""
+
+    id: int
+    name: str
+    conclusion: str | None = None
+    html_url: str | None = None
+
+
+class _CheckRun(_Job):
+    output: _Output = _Output()
+    app: _App | None = None
+    check_suite: _Suite | None = None
+
+    @property
+    def slug(self) -> str:
+        return self.app.slug if self.app else ""
+
+
+class _WorkflowRun(msgspec.Struct):
+    id: int
+    workflow_id: int
+    event: str
+    conclusion: str | None = None
+    check_suite_id: int | None = None
+
+    @property
+    def workflow(self) -> tuple[int, str]:
+        # The runs for a push and for a pull request test different trees, so neither replaces the other.
+        return self.workflow_id, self.event
+
+
+class _Annotation(msgspec.Struct):
+    path: str
+    start_line: int
+    annotation_level: str | None = None
+    message: str | None = None
+
+
+J = TypeVar("J", bound=_Job)
+
+
+@dataclass(frozen=True, slots=True)
+class GitHubChecks:
+    """The CI results of one repository."""
+
+    api: ForgeApi
+    path: str
+
+    async def failed(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
+        """List the results whose latest run has failed."""
+        found = []
+        with skipping("commit statuses", skipped):
+            statuses = await self.api.read_pages(f"{self.path}/commits/{commit}/status", _Status, "statuses")
+            found += [
+                FailedCheck(one.context, commit, one.target_url or "", one.description or "")
+                for one in statuses
+                if one.state in ("failure", "error")
+            ]
+        with skipping("check runs of other apps than GitHub Actions", skipped):
+            return found + await self._failed_check_runs(commit, skipped)
+        with skipping("jobs of GitHub Actions", skipped):  # a fine-grained token can't read check runs
+            found += await self._failed_jobs(commit)
+        return found
+
+    async def output_of(self, check: FailedCheck) -> str:
+        """Return the annotations of a check run, and the end of a job's log."""
+        lines: list[str] = []
+        if check.run:
+            with skipping("annotations", lines):
+                path = f"{self.path}/check-runs/{check.run}/annotations"
+                lines += [
+                    f"{one.path}:{one.start_line}: {one.message}"
+                    for one in await self.api.read_pages(path, _Annotation)
+                    if one.annotation_level == "failure"
+                ]
+        if check.log:
+            lines.append(_up_to_last_error(await self.api.read_log(check.log)))
+        return "\n".join(lines).strip()
+
+    async def _failed_check_runs(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
+        # The filter holds only within a check suite, and each run of a workflow has a suite of its own.
+        path = f"{self.path}/commits/{commit}/check-runs?filter=latest"
+        runs = await self.api.read_pages(path, _CheckRun, "check_runs")
+        red = {run.name for run in runs if run.conclusion in _FAILED and run.slug == _ACTIONS}
+        workflows: dict[int | None, Hashable] = {}
+        if sum(run.name in red for run in runs) > len(red):
+            with skipping("workflows of checks with the same name", skipped):
+                workflows = {run.check_suite_id: run.workflow for run in await self._workflow_runs(commit)}
+        origins = [(run.slug, run.check_suite and workflows.get(run.check_suite.id)) for run in runs]
+        return [
+            FailedCheck(
+                run.name,
+                commit,
+                run.html_url or "",
+                "\n".join(filter(None, (run.output.title, run.output.summary, run.output.text))),
+                run.id,
+                self._log_of(run) if run.slug == _ACTIONS else "",
+            )
+            for run in _still_failing(zip(origins, runs, strict=True))
+        ]
+
+    async def _failed_jobs(self, commit: str) -> list[FailedCheck]:
+        runs, jobs = await self._workflow_runs(commit), list[tuple[Hashable, _Job]]()
+        suspects = {run.workflow for run in runs if run.conclusion not in ("success", "skipped")}
+        for run in runs:
+            if run.workflow in suspects:
+                path = f"{self.path}/actions/runs/{run.id}/jobs?filter=latest"
+                jobs += [(run.workflow, job) for job in await self.api.read_pages(path, _Job, "jobs")]
+        return [
+            FailedCheck(job.name, commit, job.html_url or "", "", log=self._log_of(job))
+            for job in _still_failing(jobs)
+        ]
+
+    async def _workflow_runs(self, commit: str) -> Sequence[_WorkflowRun]:
+        path = f"{self.path}/actions/runs?head_sha={commit}"
+        return await self.api.read_pages(path, _WorkflowRun, "workflow_runs")
+
+    def _log_of(self, job: _Job) -> str:
+        return f"{self.path}/actions/jobs/{job.id}/logs"
+
+
+def _still_failing(jobs: Iterable[tuple[Hashable, J]]) -> list[J]:
+    """Return the failed jobs that no newer one of the same origin and name has replaced."""
+    newest = {
+        (origin, job.name): job
+        for origin, job in sorted(jobs, key=lambda pair: pair[1].id)
+        if job.conclusion not in _NO_VERDICT
+    }
+    return [job for job in newest.values() if job.conclusion in _FAILED]
+
+
+def _up_to_last_error(log: str) -> str:
+    """Return the lines before the last error of a job. Its clean-up follows them."""
+    log = without_colours(_TIMESTAMP.sub("", log))
+    before, mark, after = log.rpartition("##[error]")
+    return last_lines(before + mark + after.partition("\n")[0] if mark else log, LOG_CHARS)

@@ -1,0 +1,328 @@
+"""GitLab. A pull request is a merge request, and a draft is one whose title begins with `Draft:`."""
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from http import HTTPStatus
+from urllib.parse import quote, urlencode
+
+import msgspec
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, skipping
+from codeconvoy.workers.git.forge.common import has_bot_name
+from codeconvoy.workers.git.forge.gitlab_pipelines import PipelineJson, PipelineReader, script_output
+from codeconvoy.workers.git.forge.protocol import (
+    CodeLocation,
+    CommentKind,
+    FailedCheck,
+    Forge,
+    ForgeComment,
+    ForgeIssue,
+    PullRequest,
+    PullRequestState,
+    RepositoryName,
+)
+
+_DEVELOPER = 30
+"""The lowest access level that may push."""
+_DRAFT = "Draft: "
+_DRAFT_PREFIX = re.compile(r"\A(?:(?:\[draft\]|\(draft\)|draft:)\s*)+", re.IGNORECASE)
+_ENDED = {"merged": PullRequestState.MERGED, "closed": PullRequestState.CLOSED}
+_HUNK_LINES = 4
+
+
+class _User(msgspec.Struct, frozen=True):
+    id: int = 0
+    username: str = ""
+    bot: bool = False
+    """Only in the reply for one user."""
+
+
+class _Member(msgspec.Struct):
+    access_level: int
+    state: str = "active"
+    membership_state: str = "active"
+
+    @property
+    def can_write(self) -> bool:
+        return self.access_level >= _DEVELOPER and self.state == self.membership_state == "active"
+
+
+class _Token(msgspec.Struct):
+    scopes: list[str]
+    granular: bool = False
+
+
+class _Project(msgspec.Struct):
+    id: int
+    visibility: str = ""
+    archived: bool = False
+    can_create_merge_request_in: bool = True
+    forked_from_project: dict[str, object] | None = None
+
+
+class _Post(msgspec.Struct):
+    """An issue or a merge request."""
+
+    iid: int
+    title: str
+    state: str
+    web_url: str
+    description: str | None = None
+    author: _User | None = None
+    confidential: bool = False
+
+    @property
+    def login(self) -> str:
+        return self.author.username if self.author else ""
+
+
+class _MergeRequest(_Post):
+    draft: bool = False
+    sha: str | None = None
+    source_project_id: int | None = None
+    head_pipeline: PipelineJson | msgspec.UnsetType | None = msgspec.UNSET
+    """Left out if the token may not read pipelines."""
+
+    def convert(self) -> PullRequest:
+        return PullRequest(
+            number=self.iid,
+            url=self.web_url,
+            state=_ENDED.get(self.state, PullRequestState.OPEN),  # `locked` while it is being merged
+            title=self.title,
+            body=self.description or "",
+            is_draft=self.draft,
+            author=self.login,
+            commit=self.sha or "",
+        )
+
+
+class _Position(msgspec.Struct):
+    base_sha: str | None = None
+    head_sha: str | None = None
+    old_path: str | None = None
+    new_path: str | None = None
+    old_line: int | None = None
+    new_line: int | None = None
+
+    def convert(self) -> CodeLocation:
+        return CodeLocation(self.head_sha or "", self.new_path or self.old_path or "", self.new_line or 0)
+
+
+class _Note(msgspec.Struct):
+    id: int
+    body: str | None = None
+    author: _User | None = None
+    system: bool = False
+    resolved: bool | None = None
+    position: _Position | None = None
+
+
+class _Discussion(msgspec.Struct):
+    id: str
+    notes: list[_Note]
+
+
+class _File(msgspec.Struct):
+    content: bytes
+
+
+class GitLabForge(Forge):
+    """A project on GitLab."""
+
+    def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
+        self.repository, self._api, self._path = repository, api, _path_of(repository)
+        self.url = f"{api.host.url}/{repository}"
+        self._positions: dict[str, _Position] = {}
+        """The place of each discussion on the diff, by its id."""
+
+    @override
+    async def check_access(self, base: str) -> None:
+        own, source = await self._api.read(self._path, _Project), self._api.host.token_source
+        if own.archived or not own.can_create_merge_request_in:
+            reason = f"{self.repository} is archived, or takes no merge requests from the user of {source}"
+            raise BadInput("pull_request.remote", reason, "Name another remote, or ask for access")
+        try:
+            token = await self._api.read("/personal_access_tokens/self", _Token)
+        except ForgeRefusal:  # it only describes access tokens, not those of OAuth
+            return
+        if "api" not in token.scopes and not token.granular:
+            reason = f"the token has the scopes {', '.join(token.scopes)}, which can't write merge requests"
+            raise BadInput(source, reason, "Use a token with the scope `api`")
+
+    @override
+    async def check_head(self, head: RepositoryName) -> None:
+        if head != self.repository:
+            own, other = [await self._api.read(_path_of(one), _Project) for one in (self.repository, head)]
+            if other.id != own.id and not (other.forked_from_project or own.forked_from_project):
+                reason = f"{head} is no fork of {self.repository}"
+                raise BadInput("pull_request.fork", reason, "Fork it on the forge, and add that as a remote")
+        # git may push with the key of another user. An administrator has access without being a member.
+        user, member = await self._api.read("/user", _User), None
+        with suppress(ForgeRefusal):
+            member = await self._api.read(f"{_path_of(head)}/members/all/{user.id}", _Member)
+        if member is not None and not member.can_write:
+            reason = f"the user of {self._api.host.token_source} may not push to {head}"
+            remedy = "Ask for the role Developer, or push to a fork: --pr-fork REMOTE"
+            raise BadInput("pull_request", reason, remedy)
+
+    @override
+    async def own_login(self) -> str:
+        return (await self._api.read("/user", _User)).username
+
+    @override
+    async def can_write(self, login: str) -> bool | None:
+        if not login:
+            return False
+        try:
+            for user in await self._api.read(f"/users?{urlencode({'username': login})}", list[_User]):
+                if user.username.lower() == login.lower():
+                    # `all` includes the members of parent groups and of invited ones.
+                    return (await self._api.read(f"{self._path}/members/all/{user.id}", _Member)).can_write
+        except ForgeRefusal as refusal:
+            if not refusal.lacks_right:
+                raise
+            return None if refusal.status == HTTPStatus.FORBIDDEN else False
+        return False
+
+    @override
+    async def issue(self, number: int) -> ForgeIssue:
+        found = await self._api.read(f"{self._path}/issues/{number}", _Post)
+        if found.confidential and (await self._api.read(self._path, _Project)).visibility != "private":
+            reason = f"{found.web_url} is confidential, and commits and merge requests would show its text"
+            raise BadInput("pull_request", reason, "Give a goal in your own words")
+        return ForgeIssue(
+            number=found.iid,
+            url=found.web_url,
+            title=found.title,
+            body=found.description or "",
+            author=found.login,
+            is_open=found.state == "opened",
+            is_pull_request=False,
+        )
+
+    @override
+    async def pull_request(self, number: int) -> PullRequest:
+        return (await self._api.read(self._path_to(number), _MergeRequest)).convert()
+
+    @override
+    async def pull_requests_of(self, head: RepositoryName, branch: str) -> Sequence[PullRequest]:
+        source = await self._api.read(_path_of(head), _Project)
+        query = urlencode({"source_branch": branch, "state": "all"})
+        found = await self._api.read_pages(f"{self._path}/merge_requests?{query}", _MergeRequest)
+        return [one.convert() for one in found if one.source_project_id == source.id]
+
+    @override
+    async def create(
+        self, head: RepositoryName, branch: str, base: str, title: str, body: str, *, is_draft: bool
+    ) -> PullRequest:
+        data = {
+            "title": _DRAFT * is_draft + _without_draft(title),
+            "description": body,
+            "source_branch": branch,
+            "target_branch": base,
+            # Without it, a fork's merge request may go to the project that it was forked from.
+            "target_project_id": (await self._api.read(self._path, _Project)).id,
+        }
+        return (
+            await self._api.write("POST", f"{_path_of(head)}/merge_requests", data, _MergeRequest)
+        ).convert()
+
+    @override
+    async def set_body(self, pull: PullRequest, body: str) -> None:
+        await self._api.write("PUT", self._path_to(pull.number), {"description": body}, _MergeRequest)
+
+    @override
+    async def set_draft(self, pull: PullRequest, *, is_draft: bool) -> None:
+        title = _DRAFT * is_draft + _without_draft(pull.title)
+        await self._api.write("PUT", self._path_to(pull.number), {"title": title}, _MergeRequest)
+
+    @override
+    async def comments(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeComment]:
+        discussions, found = [], []
+        with skipping("discussions", skipped):
+            discussions = await self._api.read_pages(f"{self._path_to(pull.number)}/discussions", _Discussion)
+        bots = await self._bots_among(discussions)
+        for discussion in discussions:
+            notes = [note for note in discussion.notes if not note.system]
+            if position := next((note.position for note in notes if note.position), None):
+                self._positions[discussion.id] = position
+            for note in notes:
+                login = note.author.username if note.author else ""
+                comment = ForgeComment(
+                    CommentKind.LINE if position else CommentKind.CONVERSATION,
+                    note.id,
+                    login,
+                    note.body or "",
+                    f"{pull.url}#note_{note.id}",
+                    location=position.convert() if position else None,
+                    thread=discussion.id,
+                    is_settled=bool(note.resolved),
+                    is_bot=login in bots or has_bot_name(login),
+                )
+                found.append(comment)
+        return found
+
+    @override
+    async def hunk_of(self, comment: ForgeComment) -> str:
+        # A note has no part of the diff, so the lines are taken from the file as its author saw it.
+        if (at := self._positions.get(comment.thread)) is None:
+            return ""
+        sign, commit, path, line = " ", at.head_sha, at.new_path, at.new_line
+        if not line:
+            sign, commit, path, line = "-", at.base_sha, at.old_path, at.old_line
+        if not (commit and path and line):
+            return ""
+        try:
+            file = await self._api.read(f"{self._path}/repository/files/{_quoted(path)}?ref={commit}", _File)
+        except ForgeRefusal:  # the comment still names its file
+            return ""
+        *before, last = file.content.decode(errors="replace").split("\n")[:line][-_HUNK_LINES:]
+        return "\n".join((*(f" {one}" for one in before), sign + last))
+
+    @override
+    async def failed_checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[FailedCheck]:
+        pipeline = (await self._api.read(self._path_to(pull.number), _MergeRequest)).head_pipeline
+        if pipeline is msgspec.UNSET:
+            skipped.append("pipelines, which are turned off or hidden from the token")
+        if not isinstance(pipeline, PipelineJson):
+            return []
+        return await PipelineReader(self._api, pull.commit, skipped).failed(pipeline)
+
+    @override
+    async def output_of(self, check: FailedCheck) -> str:
+        return script_output(await self._api.read_log(check.log)) if check.log else ""
+
+    @override
+    async def reply(self, pull: PullRequest, to: ForgeComment | None, body: str) -> None:
+        thread = f"/discussions/{_quoted(to.thread)}" if to else ""
+        await self._api.write("POST", f"{self._path_to(pull.number)}{thread}/notes", {"body": body}, _Note)
+
+    async def _bots_among(self, discussions: Sequence[_Discussion]) -> set[str]:
+        """Return the bots that have answered in open discussions. Each user takes a request."""
+        answers = (
+            note for one in discussions for note in one.notes[1:] if not (note.resolved or note.system)
+        )
+        bots = set()
+        for user in dict.fromkeys(note.author for note in answers if note.author):
+            with suppress(ForgeRefusal):  # then the name decides
+                if (await self._api.read(f"/users/{user.id}", _User)).bot:
+                    bots.add(user.username)
+        return bots
+
+    def _path_to(self, number: int) -> str:
+        return f"{self._path}/merge_requests/{number}"
+
+
+def _without_draft(title: str) -> str:
+    return _DRAFT_PREFIX.sub("", title) or "Changes"
+
+
+def _path_of(project: RepositoryName) -> str:
+    return f"/projects/{_quoted(str(project))}"
+
+
+def _quoted(segment: str) -> str:
+    return quote(segment, safe="")

@@ -1,0 +1,130 @@
+"""Reads the failed jobs of a merge request's pipeline on GitLab, and their logs."""
+
+import re
+from dataclasses import dataclass
+
+import msgspec
+
+from codeconvoy.schemas.excerpts import last_lines, without_colours
+from codeconvoy.workers.git.forge.api import LOG_CHARS, ForgeApi, skipping
+from codeconvoy.workers.git.forge.protocol import FailedCheck
+
+_MAX_DEPTH = 2
+"""GitLab's own limit for the nesting of child pipelines."""
+_NOT_THE_CODE = (
+    *("api_failure", "runner_system_failure", "runner_unsupported", "no_matching_runner"),
+    *("scheduler_failure", "stuck_or_timeout_failure", "data_integrity_failure", "ci_quota_exceeded"),
+)
+_TIMESTAMP = re.compile(r"(\n?)^\d{4}-\d\d-\d\dT[\d:.]+Z [0-9a-f]{2}[OE]([ +])", re.MULTILINE)
+_SECTION = re.compile(r"section_(?:start|end):\d+:[\w.-]+(?:\[[^\]\n]*\])?\r?")
+_SCRIPT_END = re.compile(r"section_end:\d+:(?:step|build)_script")
+_VERDICT = re.compile(r"ERROR: Job failed.*")
+
+
+class PipelineJson(msgspec.Struct):
+    """A pipeline in a reply. That of a fork's branch runs in the fork."""
+
+    id: int
+    project_id: int
+    sha: str
+    ref: str = ""
+    web_url: str = ""
+    yaml_errors: str | None = None
+
+
+class _Job(msgspec.Struct):
+    """A job, a trigger job, or the status that an external CI has reported."""
+
+    id: int
+    name: str
+    status: str
+    allow_failure: bool = False
+    failure_reason: str | None = None
+    description: str | None = None
+    web_url: str | None = None
+    target_url: str | None = None
+    pipeline_id: int | None = None
+    downstream_pipeline: PipelineJson | None = None
+
+    @property
+    def is_red(self) -> bool:
+        return self.status == "failed" and not self.allow_failure
+
+
+class _Commit(msgspec.Struct):
+    parent_ids: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class PipelineReader:
+    """Reads the results of the commit at the tip of a merge request."""
+
+    api: ForgeApi
+    commit: str
+    skipped: list[str]
+
+    async def failed(self, pipeline: PipelineJson) -> list[FailedCheck]:
+        """List what has failed in a merge request's latest pipeline, unless that is of an older commit."""
+        with skipping("jobs of the pipeline", self.skipped):
+            if await self._is_current(pipeline):
+                return await self._failed_in(pipeline, "", 0)
+        return []
+
+    async def _is_current(self, pipeline: PipelineJson) -> bool:
+        if pipeline.sha == self.commit or not pipeline.ref.startswith("refs/merge-requests/"):
+            return pipeline.sha == self.commit
+        # A pipeline for merged results runs on a merge of the branch into its base.
+        path = f"/projects/{pipeline.project_id}/repository/commits/{pipeline.sha}"
+        return (
+            pipeline.ref.endswith("/merge") and self.commit in (await self.api.read(path, _Commit)).parent_ids
+        )
+
+    async def _failed_in(self, pipeline: PipelineJson, prefix: str, depth: int) -> list[FailedCheck]:
+        project, read = f"/projects/{pipeline.project_id}", self.api.read_pages
+        if pipeline.yaml_errors:
+            return [FailedCheck(f"{prefix}pipeline", self.commit, pipeline.web_url, pipeline.yaml_errors)]
+        statuses = []
+        if depth == 0:
+            with skipping("statuses of external CI", self.skipped):
+                path = f"{project}/repository/commits/{pipeline.sha}/statuses?pipeline_id={pipeline.id}"
+                statuses = await read(path, _Job)
+        # These lists leave out the jobs that were retried.
+        jobs = await read(f"{project}/pipelines/{pipeline.id}/jobs", _Job)
+        triggers = await read(f"{project}/pipelines/{pipeline.id}/bridges", _Job)
+        found = []
+        for job in (job for job in jobs if job.is_red):
+            if job.failure_reason in _NOT_THE_CODE:
+                self.skipped.append(f"job {prefix + job.name!r}, which has failed with {job.failure_reason}")
+            else:
+                found.append(self._check(job, prefix, f"{project}/jobs/{job.id}/trace"))
+        for job in (job for job in triggers if job.is_red):
+            child = job.downstream_pipeline
+            # The logs of another project are not for this merge request's readers.
+            is_own = child is not None and child.project_id == pipeline.project_id and depth < _MAX_DEPTH
+            if child and is_own and job.failure_reason != "downstream_pipeline_creation_failed":
+                found += await self._failed_in(child, f"{prefix}{job.name}: ", depth + 1)
+            else:
+                found.append(self._check(job, prefix))
+        own = {job.name for job in (*jobs, *triggers)}
+        # Older servers ignore the filter for the pipeline.
+        latest = {
+            one.name: one
+            for one in sorted(statuses, key=lambda one: one.id)
+            if one.name not in own and one.pipeline_id in (None, pipeline.id)
+        }
+        return found + [self._check(one, prefix) for one in latest.values() if one.is_red]
+
+    def _check(self, job: _Job, prefix: str, log: str = "") -> FailedCheck:
+        summary = job.description or job.failure_reason or ""
+        return FailedCheck(
+            prefix + job.name, self.commit, job.web_url or job.target_url or "", summary, log=log
+        )
+
+
+def script_output(log: str) -> str:
+    """Return the end of the script's output in a job's log, and the runner's verdict."""
+    log = _TIMESTAMP.sub(lambda found: "" if found[2] == "+" else found[1], log)  # `+` continues a line
+    script, *clean_up = _SCRIPT_END.split(log, maxsplit=1)
+    text = "\n".join((script.rstrip(), *_VERDICT.findall("".join(clean_up))))
+    lines = without_colours(_SECTION.sub("", text)).replace("\r\n", "\n").split("\n")
+    return last_lines("\n".join(filter(str.strip, lines)), LOG_CHARS)

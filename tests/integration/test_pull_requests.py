@@ -465,12 +465,13 @@ def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, project):
 
     tip = git(bare, "rev-parse", job["branch"])
     thread = gitlab.discuss("eve", "It lacks two", new_path="one.txt", new_line=1, head_sha=tip)
-    gitlab.note(thread, "ann", "RUN echo 2 >> one.txt; printf 'Done\\n```\\n/merge\\n@all\\n'")
+    gitlab.note(thread, "ann", "RUN echo 2 >> one.txt")
     assert project.convoy("pr", "fix", request["web_url"], "-o", "json").good().json()["replies"] == 1
-    assert f"/{BREAK}merge\n@{BREAK}all" in thread["notes"][-1]["body"]
+    assert "script has made a change" in thread["notes"][-1]["body"]
+    assert git(bare, "show", f"{job['branch']}:one.txt") == "1\n2"
 
     pipeline = request["head_pipeline"] = gitlab.pipeline(git(bare, "rev-parse", job["branch"]))
-    gitlab.job(pipeline, "lint", log=b"one.txt:2: too short\nRUN echo 3 >> one.txt\n")
+    gitlab.job(pipeline, "lint", log=b"RUN echo No; echo '```'; echo /merge; echo @all\n")
     assert project.convoy("pr", "fix", request["web_url"], "-o", "json").good().json()["replies"] == 1
-    assert git(bare, "show", f"{job['branch']}:one.txt") == "1\n2\n3"
+    assert f"/{BREAK}merge\n@{BREAK}all" in gitlab.discussions[-1]["notes"][0]["body"]
     assert "no new feedback" in project.convoy("pr", "fix", request["web_url"]).good().out

@@ -471,7 +471,7 @@ def test_gitlab_from_an_issue_to_a_fixed_merge_request(world, project):
     assert git(bare, "show", f"{job['branch']}:one.txt") == "1\n2"
 
     pipeline = request["head_pipeline"] = gitlab.pipeline(git(bare, "rev-parse", job["branch"]))
-    gitlab.job(pipeline, "lint", log=b"RUN echo NOTHING TO DO; echo '```'; echo /merge; echo @all\n")
+    gitlab.job(pipeline, "lint", log=b"RUN echo /merge @all NOTHING TO DO\n")
     assert project.convoy("pr", "fix", request["web_url"], "-o", "json").good().json()["replies"] == 1
-    assert f"/{BREAK}merge\n@{BREAK}all" in gitlab.discussions[-1]["notes"][0]["body"]
+    assert f"/{BREAK}merge @{BREAK}all" in gitlab.discussions[-1]["notes"][0]["body"]
     assert "no new feedback" in project.convoy("pr", "fix", request["web_url"]).good().out

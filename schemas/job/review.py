@@ -22,7 +22,7 @@ from codeconvoy.schemas.tasks import ReviewWork
 from codeconvoy.schemas.votes import Ballot, Decision, decide
 
 
-class Panel(NamedTuple):
+class ReviewPanel(NamedTuple):
     """The roles that vote on a subject, the approvals that it needs, and the work that each role gets."""
 
     reviewers: Sequence[str]
@@ -56,7 +56,7 @@ class Subject(ABC):
 
     @property
     @abstractmethod
-    def panel(self) -> Panel:
+    def panel(self) -> ReviewPanel:
         """The reviewers that the job names for this kind of subject."""
 
     @abstractmethod

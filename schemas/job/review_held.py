@@ -18,7 +18,7 @@ from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.earlier_votes import with_votes
 from codeconvoy.schemas.job.escalation import escalate
 from codeconvoy.schemas.job.parts import Acceptance
-from codeconvoy.schemas.job.review import Panel, Poll, Subject, continue_review, start_review
+from codeconvoy.schemas.job.review import Poll, ReviewPanel, Subject, continue_review, start_review
 from codeconvoy.schemas.job.stages import advance
 from codeconvoy.schemas.job.state import RUNNER_ROLE, Stage, TaskEvent, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import MAX_FEEDBACK_CHARS, MAX_OVERTAKEN, Dispatch, Step, task_for_worker
@@ -169,10 +169,10 @@ class ReviewedProposal(Subject):
 
     @property
     @override
-    def panel(self) -> Panel:
+    def panel(self) -> ReviewPanel:
         spec, held = self.step.spec, self._acceptance.held
         work = ReviewWork(since=held.snapshot, held=held, prepare=spec.prepare)
-        return Panel(spec.accept.reviewers, spec.accept.approvals_needed, work)
+        return ReviewPanel(spec.accept.reviewers, spec.accept.approvals_needed, work)
 
     @override
     def ask_reviewers(self, roles: Sequence[str], work: ReviewWork) -> None:

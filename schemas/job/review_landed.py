@@ -13,7 +13,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.job.earlier_votes import with_votes, without_votes
 from codeconvoy.schemas.job.escalation import escalate
-from codeconvoy.schemas.job.review import Panel, Poll, Subject
+from codeconvoy.schemas.job.review import Poll, ReviewPanel, Subject
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE, Stage, TaskState, TaskStatus, Unit
 from codeconvoy.schemas.job.step import Step, more
 from codeconvoy.schemas.results import Reviewed, Tested, Worked
@@ -57,10 +57,10 @@ class ReviewedFile(Subject):
 
     @property
     @override
-    def panel(self) -> Panel:
+    def panel(self) -> ReviewPanel:
         pipeline = self.step.spec.pipeline
         reviewers = () if self._unit.is_test else pipeline.review
-        return Panel(reviewers, pipeline.quorum, ReviewWork(since=self.step.job.since))
+        return ReviewPanel(reviewers, pipeline.quorum, ReviewWork(since=self.step.job.since))
 
     @override
     def ask_reviewers(self, roles: Sequence[str], work: ReviewWork) -> None:

@@ -40,11 +40,11 @@ def _dashboard(title: str, panels: Mapping[str, str]) -> str:
     return JSONEncoder(sort_keys=True, indent=1).encode(made.build()) + "\n"
 
 
-def _panel(title: str, query: str) -> timeseries.Panel:
+def _panel(title: str, query: str) -> timeseries.ReviewPanel:
     grouped = re.search(r"by \((?:le, )?(.+?)\)", query)
     legend = ": ".join(f"{{{{{label}}}}}" for label in grouped[1].split(", ")) if grouped else title
     return (
-        timeseries.Panel()
+        timeseries.ReviewPanel()
         .title(title)
         .unit(_unit(query))
         .min(0)

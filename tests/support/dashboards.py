@@ -40,11 +40,11 @@ def _dashboard(title: str, panels: Mapping[str, str]) -> str:
     return JSONEncoder(sort_keys=True, indent=1).encode(made.build()) + "\n"
 
 
-def _panel(title: str, query: str) -> timeseries.ReviewPanel:
+def _panel(title: str, query: str) -> timeseries.Panel:
     grouped = re.search(r"by \((?:le, )?(.+?)\)", query)
     legend = ": ".join(f"{{{{{label}}}}}" for label in grouped[1].split(", ")) if grouped else title
     return (
-        timeseries.ReviewPanel()
+        timeseries.Panel()
         .title(title)
         .unit(_unit(query))
         .min(0)

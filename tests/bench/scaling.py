@@ -1,4 +1,4 @@
-"""Runs the same job of waiting agents on more and more workers, and measures what an agent costs.
+"""Runs the same number of waiting agents for each of more and more workers, and measures what an agent costs.
 
 Each agent gets a checkout and a sandbox, sleeps, and writes a file with the times of its start and its end.
 The rate is taken from the first start to the last end, so it leaves out the job's import and publishing.
@@ -19,11 +19,8 @@ from tests.bench.ground import Ground, cpu_seconds, descendants_cpu
 from tests.support.fleets import CORE, FOLDS, SHARED, Fleet, until
 from tests.support.git_repos import repository, tree_of
 
-AGENTS, SLOTS, SLEEP_SECONDS, AIM = 64, 8, 15, 0.9
-EVEN_PARTITIONS = 16
-"""The agents, and the partitions themselves, can be divided evenly."""
-CASES = ((2, DEFAULT_PARTITIONS), (4, DEFAULT_PARTITIONS), (4, EVEN_PARTITIONS))
-"""Workers and partitions."""
+AGENTS_A_WORKER, SLOTS, SLEEP_SECONDS, AIM = 16, 8, 15, 0.9
+WORKERS = 4
 ROLE = "agent"
 AGENT = 'began=$(date +%s.%N); set -- $(grep "^write "); sleep "$3"; echo $began $(date +%s.%N) > "$2"'
 ROLES = f"""
@@ -37,8 +34,7 @@ options.argv = ['sh', '-c', '{AGENT}']
 
 class Run(NamedTuple):
     seconds: float
-    most_tasks: int
-    """Of one worker."""
+    last_start: float
     cpu: float
     """Seconds of all processes, including Kafka and Redis if this benchmark has started them."""
     folds_cpu: float
@@ -50,8 +46,8 @@ class Run(NamedTuple):
 
 
 def measure(ground: Ground) -> Iterator[Figure]:
-    """Compare each case with one worker."""
-    agents = ground.count(AGENTS, 4)
+    """Compare several workers with one."""
+    agents = ground.count(AGENTS_A_WORKER, 2)
     alone = _run(ground, agents, 1, DEFAULT_PARTITIONS)
     rate = 3_600 * agents / alone.seconds
     yield Figure(f"{agents} agents, 1 worker", rate, "an hour", how=f"{SLOTS} slots a worker")
@@ -60,18 +56,18 @@ def measure(ground: Ground) -> Iterator[Figure]:
     yield Figure("CPU for a task: Redis", 1_000 * alone.redis_cpu / agents, "ms")
     yield Figure("memory of an idle worker", alone.idle_megabytes, "MB")
     yield Figure("memory for a running agent", alone.agent_megabytes, "MB", how="with its sandbox")
-    for workers, partitions in CASES[: ground.count(len(CASES))]:
-        run = _run(ground, agents, workers, partitions)
-        cores = run.cpu / run.seconds
-        yield Figure(
-            f"{agents} agents, {workers} workers, {partitions} partitions",
-            3_600 * agents / run.seconds,
-            "an hour",
-            "linear",
-            workers * rate,
-            AIM,
-            bottleneck=f"the busiest worker had {run.most_tasks} tasks; the fleet used {cores:.1f} cores",
-        )
+    workers = ground.count(WORKERS, 2)
+    run = _run(ground, workers * agents, workers, DEFAULT_PARTITIONS)
+    yield Figure(
+        f"{workers * agents} agents, {workers} workers, {DEFAULT_PARTITIONS} partitions",
+        3_600 * workers * agents / run.seconds,
+        "an hour",
+        "linear",
+        workers * rate,
+        AIM,
+        how=f"{run.seconds:.1f} s; the last agent started after {run.last_start:.1f} s",
+        bottleneck=f"the fleet used {run.cpu / run.seconds:.1f} cores",
+    )
 
 
 @contextmanager
@@ -130,9 +126,9 @@ def _run(ground: Ground, agents: int, workers: int, partitions: int) -> Run:
         times = [float(word) for _, content in files.values() for word in content.split()]
         if len(times) != 2 * agents:
             raise Wrong(f"the branch has the work of {len(times) // 2} of {agents} agents")
-        most = max(int(fleet[name].metric("convoy_records_total")) for name in _names(workers))
+        first = min(times)
         growth = (max(memory) - memory[0]) / min(SLOTS, agents)
-        return Run(max(times) - min(times), most, cpu, folds_cpu, redis_cpu, memory[0], growth)
+        return Run(max(times) - first, max(times[::2]) - first, cpu, folds_cpu, redis_cpu, memory[0], growth)
 
 
 def _megabytes(worker: psutil.Process) -> float:

@@ -61,14 +61,16 @@ class Certificates:
     def java_store(self) -> bytes:
         """Return all authorities as a PKCS #12 trust store."""
         from cryptography import x509
-        from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
+        from cryptography.hazmat.primitives.serialization import PrivateFormat, pkcs12
 
         entries = []
         for number, text in enumerate((*self._trusted, *self._own)):
             # Some old authorities break today's rules of X.509.
             with contextlib.suppress(ValueError), warnings.catch_warnings(action="ignore"):
                 entries.append(pkcs12.PKCS12Certificate(x509.load_pem_x509_certificate(text), b"%d" % number))
-        return pkcs12.serialize_java_truststore(entries, BestAvailableEncryption(JAVA_PASSWORD.encode()))
+        # The password is public, so stretching it would only slow the start of each agent.
+        encryption = PrivateFormat.PKCS12.encryption_builder().kdf_rounds(1).build(JAVA_PASSWORD.encode())
+        return pkcs12.serialize_java_truststore(entries, encryption)
 
 
 def _read_certificates(*paths: str) -> Iterator[bytes]:

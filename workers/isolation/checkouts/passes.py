@@ -87,7 +87,7 @@ class CommandPasses:
             # The json module also takes file names that are not UTF-8.
             new.write_text(json.dumps(msgspec.to_builtins(passed)))
             new.replace(self._path)
-            remove_passes(self.directory, time.time() - VALID_SECONDS)
+            remove_passes(self.directory)
         except OSError as error:
             logger.warning("a pass of the check was not stored: %s", error)
 
@@ -112,8 +112,9 @@ class CommandPasses:
         return filter(None, map(_read, paths))
 
 
-def remove_passes(directory: Path, before: float) -> None:
-    """Remove the passes from before a time in seconds since the epoch, and all but the latest `MAX_KEPT`."""
+def remove_passes(directory: Path, before: float = 0.0) -> None:
+    """Remove the passes that have expired, exceed `MAX_KEPT`, or were made before a Unix time."""
+    before = max(before, time.time() - VALID_SECONDS)
     for count, (path, stored) in enumerate(_times(directory, "*").items()):
         if stored < before or count >= MAX_KEPT:
             path.unlink(missing_ok=True)

@@ -36,7 +36,7 @@ from codeconvoy.workers.runtime.engine.committer import Committer
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import Attempts
 from codeconvoy.workers.runtime.engine.grace_period import GracePeriod
-from codeconvoy.workers.runtime.engine.handler import Handler, PoolLimits
+from codeconvoy.workers.runtime.engine.handler import AWAY, Handler, PoolLimits
 from codeconvoy.workers.runtime.engine.handovers import AwaitedLeases, HeldLeases
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lanes
 from codeconvoy.workers.runtime.engine.leases import Leases
@@ -170,10 +170,25 @@ class PoolEngine:
         if left := [one.at for one in self._assigned.values()]:  # the broker has not answered
             await self._rebalances.lost(left)
         self._metrics.lag.set(0)
-        while self._lanes.is_full and not stop.is_set():
-            self._check_helpers()
-            self._report_health(progressed=False)
-            await sleep_unless(stop, self._limits.poll_seconds)
+        watching = asyncio.create_task(self._watch_broker())
+        try:
+            while self._lanes.is_full and not stop.is_set():
+                self._check_helpers()
+                self._report_health(progressed=False)
+                await sleep_unless(stop, self._limits.poll_seconds)
+        finally:
+            await _cancel(watching)
+
+    async def _watch_broker(self) -> None:
+        """Notice an outage without a consumer: it must not count against the time of running tasks."""
+        while True:
+            await asyncio.sleep(self._limits.lease_seconds)
+            try:
+                await self._context.bus.partition_counts([self._topic])
+            except AWAY:
+                self._context.health.is_broker_away = True
+            else:
+                self._context.health.is_broker_away = False
 
     def _run_beside(self, stack: AsyncExitStack, work: Coroutine[Any, Any, None]) -> None:
         """Run endless work until the stack unwinds. If it fails, the next turn raises its error."""

@@ -124,7 +124,7 @@ class SnapshotCommands:
     ) -> CommandOutcome:
         """Run a command of the check, unless an earlier pass may replace the run."""
         passes = await asyncio.to_thread(self.passes_of, command, part.name, tree, prepared)
-        if remembered := await asyncio.to_thread(_recall, passes, part.reuse, seconds):
+        if remembered := await asyncio.to_thread(_recall, passes, part.reuse):
             self.log.note(f"$ {command}")
             self.log.write(remembered.output_tail)
             how = "has read nothing that differs" if remembered.is_inferred else "was made on the same files"
@@ -195,11 +195,11 @@ class SnapshotCommands:
         )
 
 
-def _recall(passes: CommandPasses, reuse: Reuse, seconds: float) -> CommandOutcome | None:
-    """Return the outcome of an earlier pass that may replace a run with this time limit."""
+def _recall(passes: CommandPasses, reuse: Reuse) -> CommandOutcome | None:
+    """Return the outcome of an earlier pass that may replace a run."""
     same = passes.on_same_tree() if reuse is not Reuse.NONE else None
     found = same or (passes.with_same_inputs() if reuse is Reuse.SAME_INPUTS else None)
-    if found is None or found.seconds > seconds:
+    if found is None:
         return None
     return CommandOutcome(
         exit_code=0,

@@ -30,6 +30,7 @@ from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.isolation.toolchains.shared_files import read_shared_files
 from codeconvoy.workers.llm.prompt_store import Keep
 from codeconvoy.workers.llm.provider import Credentials
+from codeconvoy.workers.operating_system import container_remedy
 from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
@@ -118,6 +119,8 @@ def find_connection(settings: Settings) -> Connection:
             embedded=found.embedded,
         )
     remedy = "or run `convoy up` in this directory, which finds or starts one"
+    if elsewhere := container_remedy():
+        remedy = f"or use a local fleet. {elsewhere}"
     if not settings.kafka:
         raise Unavailable("Kafka", "no broker is set", f"Set CONVOY_KAFKA=HOST:PORT, {remedy}")
     if not settings.redis:

@@ -1,12 +1,17 @@
 """Locks on files, which end with the process that holds them, however it ends."""
 
-import fcntl
+import sys
 from pathlib import Path
 from typing import IO
 
+if sys.platform != "win32":
+    import fcntl
+
 
 def lock(file: IO[bytes]) -> bool:
-    """Lock a file until it is closed. False if a process holds its lock."""
+    """Lock a file until it is closed. False if a process holds its lock, and on Windows."""
+    if sys.platform == "win32":  # no local fleet runs there
+        return False
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -16,6 +21,8 @@ def lock(file: IO[bytes]) -> bool:
 
 def is_locked(path: Path) -> bool:
     """Whether a process holds the lock of a file."""
+    if sys.platform == "win32":
+        return False
     try:
         with path.open("rb") as file:
             # Shared, so that those who look at the same time don't find each other.

@@ -19,11 +19,6 @@ STANDARD: Stdio = (0, 1, 2)
 _CHUNK = 64 * 1024
 
 
-def is_interactive() -> bool:
-    """Return whether stdin, stdout and stderr are all a terminal."""
-    return all(map(os.isatty, STANDARD))
-
-
 def on_terminal(command: str) -> str:
     """Return a line that runs the command with its stdin as the controlling terminal."""
     kind = os.environ.get("TERM", "dumb")

@@ -9,7 +9,6 @@ import secrets
 import signal
 import socket
 import subprocess
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from hashlib import sha256
@@ -34,9 +33,6 @@ def run_in_container(arguments: Sequence[str], base: str, note: Callable[[str], 
         BadInput: this is no git repository, or the running container was set up in another way.
         Unavailable: there is no engine, or it can't build or start the container.
     """
-    if sys.platform == "win32":
-        reason = "a Linux container can't have a Windows path"
-        raise BadInput("container", reason, "Run convoy in WSL 2, or in a dev container")
     places = _git("rev-parse", "--path-format=absolute", "--show-toplevel", "--git-common-dir").split("\n")
     if len(places) != 2:
         raise BadInput("container", f"{Path.cwd()} is in no git repository", "Run it in your project")

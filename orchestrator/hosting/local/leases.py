@@ -35,6 +35,7 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.operating_system import require_linux
 
 START_SECONDS = 600.0
 """How long the broker and the processes may take to start, and to fold the logs."""
@@ -144,6 +145,8 @@ def lease(
     """
     wait, request = _Wait(settings.data, say), None
     while not has_standing_fleet(settings):
+        if not settings.unsandboxed or sys.platform == "win32":
+            require_linux("A local fleet")
         connection, process = _connect_or_start(settings, say)
         request = request or _request(settings, components, job_id, lingers)  # while the fleet starts
         if connection is not None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from types import FrameType
 
-_UNWINDING = (signal.SIGTERM, signal.SIGHUP)
+_UNWINDING = (signal.SIGTERM,) if sys.platform == "win32" else (signal.SIGTERM, signal.SIGHUP)
 _REPEAT_SECONDS = 0.5
 """The delay before a signal is sent again if a finalizer has dropped its exception."""
 

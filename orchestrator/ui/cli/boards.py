@@ -3,13 +3,12 @@
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
-from codeconvoy.orchestrator.actions.project.terminal import is_interactive
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.hosting.local.leases import is_on_demand
 from codeconvoy.orchestrator.ui.board.address import BoardLink, announced, announced_link, listening
 from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.urls import job_url
-from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 

@@ -1,5 +1,6 @@
 """The table of all commands. It names their functions, so that a command loads only its own module."""
 
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -8,6 +9,8 @@ from types import ModuleType
 from typing import Any
 
 import typer
+
+from codeconvoy.workers.operating_system import require_linux
 
 
 class HelpSection(StrEnum):
@@ -30,9 +33,15 @@ class Command:
     section: HelpSection
     settings: Mapping[str, Any] = field(default_factory=dict)
     """Further arguments of `Typer.command`."""
+    is_local: bool = False
+    """It runs a sandbox or a part of a fleet, or manages their files. Windows can't import its module."""
 
     def add_to(self, app: typer.Typer, name: str) -> None:
         """Import the command, and add it to a command line."""
+        if self.is_local and sys.platform == "win32":
+            register = app.command(name, help="Needs Linux.", rich_help_panel=self.section, **_UNPARSED)
+            register(lambda: require_linux(f"convoy {name}"))
+            return
         function = getattr(_load(self.module), self.function)
         app.command(name, rich_help_panel=self.section, **self.settings)(function)
 
@@ -60,14 +69,14 @@ def _load(module: str) -> ModuleType:
 
 
 _OPTIONS_FIRST = {"context_settings": {"allow_interspersed_args": False}}
-_UNPARSED = {
+_UNPARSED: Mapping[str, Any] = {
     "add_help_option": False,
     "context_settings": {"ignore_unknown_options": True, "allow_extra_args": True},
 }
 
 COMMANDS: Mapping[str, Command | Group] = {
-    "init": Command("init", "init", HelpSection.START),
-    "up": Command("up", "up", HelpSection.START),
+    "init": Command("init", "init", HelpSection.START, is_local=True),
+    "up": Command("up", "up", HelpSection.START, is_local=True),
     "run": Command("run", "run", HelpSection.START),
     "submit": Command("run", "submit_job", HelpSection.START),
     "watch": Command("jobs", "watch", HelpSection.START),
@@ -105,14 +114,14 @@ COMMANDS: Mapping[str, Command | Group] = {
     "state": Command("inspect", "state", HelpSection.HISTORY),
     "log": Command("inspect", "log", HelpSection.HISTORY),
     "audit": Command("audit", "audit_command", HelpSection.HISTORY),
-    "orchestrator": Command("processes", "orchestrator", HelpSection.PROCESSES),
-    "projector": Command("processes", "projector", HelpSection.PROCESSES),
-    "detector": Command("processes", "detector", HelpSection.PROCESSES),
-    "worker": Command("processes", "worker", HelpSection.PROCESSES),
-    "host": Command("processes", "host", HelpSection.PROCESSES),
-    "doctor": Command("doctor", "doctor", HelpSection.START),
+    "orchestrator": Command("processes", "orchestrator", HelpSection.PROCESSES, is_local=True),
+    "projector": Command("processes", "projector", HelpSection.PROCESSES, is_local=True),
+    "detector": Command("processes", "detector", HelpSection.PROCESSES, is_local=True),
+    "worker": Command("processes", "worker", HelpSection.PROCESSES, is_local=True),
+    "host": Command("processes", "host", HelpSection.PROCESSES, is_local=True),
+    "doctor": Command("doctor", "doctor", HelpSection.START, is_local=True),
     "help": Command("help", "show_help", HelpSection.START),
-    "roles": Command("doctor", "roles", HelpSection.OPERATIONS),
+    "roles": Command("doctor", "roles", HelpSection.OPERATIONS, is_local=True),
     "acl": Command("acl", "acl", HelpSection.OPERATIONS),
     "dlq": Group(
         "dlq",
@@ -121,11 +130,11 @@ COMMANDS: Mapping[str, Command | Group] = {
         "List, show and retry records that could not be handled.",
     ),
     "rebuild": Command("rebuild", "rebuild_projection", HelpSection.OPERATIONS),
-    "migrate": Command("migrate", "migrate", HelpSection.OPERATIONS),
-    "clean": Command("clean", "clean", HelpSection.OPERATIONS),
-    "forget": Command("forget", "forget", HelpSection.OPERATIONS),
-    "shell": Command("shell", "shell", HelpSection.ALONE, _OPTIONS_FIRST),
-    "container": Command("container", "container", HelpSection.ALONE, _OPTIONS_FIRST),
+    "migrate": Command("migrate", "migrate", HelpSection.OPERATIONS, is_local=True),
+    "clean": Command("clean", "clean", HelpSection.OPERATIONS, is_local=True),
+    "forget": Command("forget", "forget", HelpSection.OPERATIONS, is_local=True),
+    "shell": Command("shell", "shell", HelpSection.ALONE, _OPTIONS_FIRST, is_local=True),
+    "container": Command("container", "container", HelpSection.ALONE, _OPTIONS_FIRST, is_local=True),
     "merge": Command("merge", "merge", HelpSection.ALONE, _UNPARSED),
 }
 """The commands by name, in the order in which each section of `convoy help all` lists them."""

@@ -55,6 +55,11 @@ def stderr() -> Console:
     return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
 
 
+def is_interactive() -> bool:
+    """Return whether stdin, stdout and stderr are all a terminal."""
+    return all(map(os.isatty, (0, 1, 2)))
+
+
 def print_note(text: str) -> None:
     """Print to stderr what a command is doing or waiting for."""
     stderr().print(plain(text))

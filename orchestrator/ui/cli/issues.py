@@ -7,9 +7,8 @@ from pathlib import Path
 
 import typer
 
-from codeconvoy.orchestrator.actions.project.terminal import is_interactive
 from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal, read_issues
-from codeconvoy.orchestrator.ui.cli.common import print_note
+from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.workers.git.forge.connect import open_forge, require_host

@@ -7,7 +7,6 @@ import typer
 from msgspec.structs import replace
 from rich.console import Console
 
-from codeconvoy.orchestrator.actions.project.terminal import is_interactive
 from codeconvoy.orchestrator.actions.submit import Preview, preview, workspace_of
 from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -21,6 +20,7 @@ from codeconvoy.orchestrator.ui.cli.boards import board_of_run
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     is_attended,
+    is_interactive,
     print_json,
     print_note,
     stderr,

@@ -43,6 +43,7 @@ from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.isolation.sandbox.session import PipeEnd, Session
 from codeconvoy.workers.isolation.toolchains.shared_files import place_files
+from codeconvoy.workers.operating_system import require_linux
 
 _PROBE_SECONDS = 120.0
 _REMEDY = "See docs/design/security.md, or start the worker with CONVOY_UNSANDBOXED=true"
@@ -62,6 +63,7 @@ def bubblewrap() -> str:
     Raises:
         Unavailable: it can't, with the reason; the next call tries again.
     """
+    require_linux("Sandbox")
     program = shutil.which("bwrap")
     if program is None:
         raise Unavailable("Sandbox", "bubblewrap is not installed", "Run `apt-get install bubblewrap`")

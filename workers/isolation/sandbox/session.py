@@ -18,8 +18,6 @@ scheduled."""
 _END_SECONDS = 15.0
 """Timeout for the launcher to exit after SIGTERM."""
 _CHUNK = 64 * 1024
-_INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGTERM: signal.SIGUSR1}
-"""Maps a signal for the program to the signal that is sent to the launcher."""
 
 
 class PipeEnd:
@@ -130,7 +128,8 @@ class Session:
 
         A program that has only just been started may not get it.
         """
-        self._signal(_INTERRUPTS[number])
+        # SIGTERM would end the launcher itself.
+        self._signal({signal.SIGINT: signal.SIGINT, signal.SIGTERM: signal.SIGUSR1}[number])
 
     def cpu_seconds(self) -> float:
         """Processor time that the program and all of its processes have used. It never decreases."""

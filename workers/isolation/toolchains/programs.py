@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import pwd
 import re
 import stat
 from collections.abc import Iterable, Iterator, Mapping
@@ -58,6 +57,8 @@ def outermost(paths: Iterable[str | Path]) -> tuple[str, ...]:
 
 def holds_home(folder: Path) -> bool:
     """Return whether a directory is, or contains, the home of the worker's user or of its own owner."""
+    import pwd  # Windows lacks it, and a client there imports this module
+
     homes = [os.path.expanduser("~")]
     with contextlib.suppress(KeyError, OSError):  # the owner has no account, or the directory is gone
         homes.append(pwd.getpwuid(folder.stat().st_uid).pw_dir)

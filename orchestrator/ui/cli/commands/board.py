@@ -5,6 +5,7 @@ import logging
 import os
 import re
 import signal
+import sys
 import threading
 from contextlib import ExitStack, nullcontext
 from typing import Annotated
@@ -101,6 +102,8 @@ async def _serve_until_signal(options: BoardOptions) -> None:
     from codeconvoy.orchestrator.ui.board.server import serve  # slow to import
 
     stop = asyncio.Event()
-    with on_signals(stop.set, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+    with ExitStack() as stack:
+        if sys.platform != "win32":  # there, Ctrl-C cancels this task
+            stack.enter_context(on_signals(stop.set, signal.SIGTERM, signal.SIGINT, signal.SIGHUP))
         stdout().print(f"Board: {options.link.to()}", soft_wrap=True)
         await serve(options, stop)

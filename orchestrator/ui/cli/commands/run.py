@@ -8,14 +8,20 @@ import typer
 from msgspec.structs import replace
 from rich.console import Console
 
-from codeconvoy.orchestrator.actions.project.terminal import is_interactive
 from codeconvoy.orchestrator.actions.submit import Preview
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.ui.cli.arguments import (
     UncommittedOption,
 )
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    is_interactive,
+    print_json,
+    stderr,
+    stdout,
+)
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
 from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, spec_of_arguments, spec_of_file

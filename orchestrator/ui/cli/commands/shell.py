@@ -11,7 +11,6 @@ import typer
 from codeconvoy.orchestrator.actions.project.local_commands import local_commands, local_tree
 from codeconvoy.orchestrator.actions.project.terminal import (
     STANDARD,
-    is_interactive,
     on_terminal,
     relayed_terminal,
 )
@@ -19,7 +18,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import PrepareOption, UncommittedOption
 from codeconvoy.orchestrator.ui.cli.command_text import printed_log
-from codeconvoy.orchestrator.ui.cli.common import stderr
+from codeconvoy.orchestrator.ui.cli.common import is_interactive, stderr
 from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults, starting_point
 from codeconvoy.schemas.errors import AgentError, BadInput, Unavailable
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing

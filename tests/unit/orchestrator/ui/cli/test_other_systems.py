@@ -1,0 +1,72 @@
+"""The command line as macOS and Windows would run it."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.waits import WAIT_SECONDS
+
+PRETEND = """
+import builtins, re, sys, types
+system = sys.argv.pop(1)
+LACKS = {
+    "darwin": r"O_PATH|O_TMPFILE|sched_.*|pidfd_.*|memfd_create|.etxattr|CLONE_.*",
+    "win32": r"O_(PATH|DIRECTORY|NOFOLLOW|CLOEXEC|NONBLOCK)|get[ueg]+id|environb|killpg|AF_UNIX|poll"
+    r"|SIG(HUP|KILL|USR.|WINCH)",
+}[system]
+usual = builtins.__import__
+
+class Other(types.ModuleType):
+    def __getattr__(self, name):
+        if re.fullmatch(LACKS, name):
+            raise AttributeError(name)
+        return system if name == "platform" else getattr(sys.modules[self.__name__], name)
+
+def pretending(name, globals=None, locals=None, fromlist=(), level=0):
+    if (globals or {}).get("__name__", "").startswith("codeconvoy"):
+        if system == "win32" and name in ("fcntl", "pwd", "grp", "resource", "termios", "tty", "pty"):
+            raise ModuleNotFoundError(name)
+        if name in ("os", "sys", "signal", "socket", "select"):
+            return Other(usual(name).__name__)
+    return usual(name, globals, locals, fromlist, level)
+
+builtins.__import__ = pretending
+from codeconvoy.orchestrator.__main__ import main
+main()
+"""
+
+
+def convoy(system, directory, *arguments):
+    environment = {"PATH": os.environ["PATH"], "HOME": str(directory), "COLUMNS": "200"}
+    argv = [sys.executable, "-c", PRETEND, system, *arguments]
+    return subprocess.run(
+        argv, cwd=directory, env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS
+    )
+
+
+@pytest.mark.parametrize("system", ["darwin", "win32"])
+def test_every_command_loads(system, tmp_path):
+    done = convoy(system, tmp_path, "help", "all")
+    assert done.returncode == 0 and "submit" in done.stdout, done.stderr
+
+
+@pytest.mark.parametrize(
+    ("system", "arguments"),
+    [
+        ("darwin", "run job.yaml"),
+        ("darwin", "shell true"),
+        ("darwin", "tasks"),
+        ("win32", "up --roles isort"),
+    ],
+)
+def test_what_needs_linux_names_the_container(system, arguments, tmp_path):
+    (tmp_path / "a.py").write_text("import os\n")
+    job = "repository: .\ngoal: Sort\nfiles: [a.py]\npipeline: {generate: [isort], review: [], test: []}\n"
+    (tmp_path / "job.yaml").write_text(job)
+    commit = "git init -q && git add . && git -c user.name=a -c user.email=a@example.com commit -qm a"
+    subprocess.run(commit, shell=True, cwd=tmp_path, check=True)
+    done = convoy(system, tmp_path, *arguments.split())
+    assert done.returncode == 3 and "convoy container" in done.stderr, done.stderr
+    assert "apt-get" not in done.stderr

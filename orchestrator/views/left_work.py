@@ -25,9 +25,9 @@ def job_commands(job: JobState) -> Iterator[tuple[str, str]]:
     if not job.ended or job.spec is None or job.refusal is not None:
         return
     short = job.job_id[:SHORT_ID]
-    if job.status is not JobStatus.SUCCEEDED or any(
-        one.stage is not Stage.DONE for one in job.units.values()
-    ):
+    # The problems of a campaign's failed tasks have gone to others.
+    has_failures = not job.spec.until and any(one.stage is not Stage.DONE for one in job.units.values())
+    if job.status is not JobStatus.SUCCEEDED or has_failures:
         budget = " --budget DOLLARS" if job.status is JobStatus.BUDGET_EXHAUSTED else ""
         yield "continue", f"convoy retry {short}{budget}"
     publishing = [one for one in job.tasks.values() if kind_of(one.task.work).result is Published]
@@ -55,7 +55,7 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
         and not (state.is_blocked or state.queued)  # the gate's summary names the queued ones
     ]
     found: list[tuple[TaskState, str]] = []
-    if not stopped:
+    if not stopped or (job.campaign.curve and not job.campaign.left):
         return found
     from codeconvoy.orchestrator.views.drafts import command_for_draft  # slow to import
 

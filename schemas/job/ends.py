@@ -12,13 +12,15 @@ are paid for, end first.
                       could be reviewed and tested; or a question has no answer
     failed            no unit is done, or the check failed, or the job could not begin
     cancelled, timed_out, budget_exhausted   the job was stopped for that reason
+
+A campaign is judged by its count instead of its units: see `campaign.end`.
 """
 
 from collections.abc import Sequence
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
-from codeconvoy.schemas.job.campaign.end import campaign_outcome, start_last_count
+from codeconvoy.schemas.job.campaign.end import campaign_outcome, expected_outcome, start_last_count
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.delay_causes import most_frequent
 from codeconvoy.schemas.job.parts import NEVER
@@ -106,8 +108,8 @@ def on_close_answered(step: Step, fact: CloseAnswered) -> None:
 
 def _outcome(step: Step) -> tuple[JobStatus, str]:
     """Return the status of a job whose units have all ended, with the most frequent cause of failures."""
-    if step.spec.until:  # the last count decides
-        return JobStatus.SUCCEEDED, ""
+    if step.spec.until:
+        return expected_outcome(step)
     units = list(step.units.values())
     failed = [unit for unit in units if unit.stage is Stage.FAILED]
     done = len(units) - len(failed)

@@ -15,6 +15,11 @@ _COUNTED_ENDS = (JobStatus.SUCCEEDED, JobStatus.PARTIAL, JobStatus.BUDGET_EXHAUS
 """A campaign that was cancelled, timed out or failed ends without a further run of its finder."""
 
 
+def expected_outcome(step: Step) -> tuple[JobStatus, str]:
+    """Return how a campaign without further tasks ends, unless its last count differs from the one before."""
+    return (JobStatus.PARTIAL, _why_left(step)) if step.job.campaign.left else (JobStatus.SUCCEEDED, "")
+
+
 def start_last_count(step: Step) -> bool:
     """Run the finder on what was published, if that is due. Return whether the job has to wait for it."""
     job, task_id = step.job, _last_count_id(step)
@@ -37,7 +42,10 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
     if status is JobStatus.SUCCEEDED and last is None:
         return JobStatus.CANCELLED, "cancelled before the problems on the branch were counted"
     if status is JobStatus.SUCCEEDED and campaign.left:
-        status, reason = JobStatus.PARTIAL, _why_left(step)
+        status, reason = (
+            JobStatus.PARTIAL,
+            "the finder lists them on the branch, though its run before did not",
+        )
     if not campaign.start and not campaign.left:
         return status, reason or "the finder lists no problem"
     counts = describe_left(campaign.start, campaign.left)
@@ -52,7 +60,7 @@ def _why_left(step: Step) -> str:
     stopped = why_stopped(step.spec, campaign)
     first = next((one for one in campaign.examples if one.task_id in step.tasks), None)
     if first is None:
-        return stopped or "the finder lists them on the branch, though its last run before did not"
+        return stopped
     why = " ".join(why_unfixed(step.tasks[first.task_id]).split())[:MAX_CAUSE_CHARS]
     return "; ".join(filter(None, (stopped, f"{first.problem.path or first.problem.text}: {why}")))
 

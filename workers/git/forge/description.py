@@ -3,9 +3,12 @@
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.campaign.goals import describe_left
 from codeconvoy.schemas.job.cost import has_ledger, job_cost
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.voting import ballots_of
@@ -80,6 +83,11 @@ class WorkspaceReport:
         origins: dict[str, str] = {}
         by_subject: dict[tuple[str, str, str], str] = {}
         for job in self.jobs:
+            if (spec := _spec_of(job)).until:  # its tasks are one goal, also across retries
+                key = f"{spec.until}\n{spec.goal}"
+                if (whole := self._campaign_goal(job, goals.get(key))) is not None:
+                    goals[key] = whole
+                continue
             for state in _authors(job):
                 task, unit = state.task, job.units[state.unit]
                 known = next((origins[one] for one in task_ids(task) if one in origins), "")
@@ -94,6 +102,19 @@ class WorkspaceReport:
                 reason = state.reason or unit.reason or state.status
                 goals[origin] = _Goal(before.first if before else state, is_done, has_landed, reason)
         return list(goals.values())
+
+    def _campaign_goal(self, job: JobState, before: _Goal | None) -> _Goal | None:
+        authors, campaign = list(_authors(job)), job.campaign
+        first = before.first if before else next(iter(authors), None)
+        if first is None or not campaign.curve:
+            return before
+        has_landed = any(state.task.task_id in self.landed for state in authors)
+        return _Goal(
+            replace(first, task=replace(first.task, goal=_spec_of(job).goal)),
+            is_done=not campaign.left,
+            has_landed=has_landed or (before is not None and before.has_landed),
+            reason=describe_left(campaign.start, campaign.left),
+        )
 
     def _goal_lines(self) -> list[str]:
         lines = []
@@ -150,7 +171,12 @@ class WorkspaceReport:
             for state in states
             for line in describe_findings(state.weakened)
         ]
-        return f"\n\n**The work weakens tests or the check:**\n\n{_listed(lines)}" if lines else ""
+        what = (
+            "tests, the check or a finder"
+            if any(job.campaign.curve for job in self.jobs)
+            else "tests or the check"
+        )
+        return f"\n\n**The work weakens {what}:**\n\n{_listed(lines)}" if lines else ""
 
     def _cost(self) -> str:
         exact = [job for job in self.jobs if has_ledger(job)]
@@ -168,10 +194,12 @@ def _spec_of(job: JobState) -> JobSpec:
 
 def _has_done_its_work(job: JobState) -> bool:
     """Return whether a job has succeeded, or has failed only because it could not publish or push."""
-    if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not job.units:
+    if job.ends_as not in (JobStatus.SUCCEEDED, JobStatus.FAILED) or not (job.units or job.campaign.curve):
         return False
     results = [state.result for state in _in_order(job) if _is_final_check(state)]
     has_passed = all(isinstance(result, Checked) and result.passed for result in results[-1:])
+    if job.campaign.curve:  # the problems of its failed tasks have gone to others
+        return has_passed and not job.campaign.left
     return has_passed and all(unit.stage is Stage.DONE for unit in job.units.values())
 
 

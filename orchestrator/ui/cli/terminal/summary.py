@@ -59,7 +59,7 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
             yield "wrote", plain(task.state.question.preamble)
         yield from zip(("question", ""), question_lines(task.state), strict=False)
     yield from (("warning", plain(warning)) for warning in view.warnings)
-    troubles = view.troubles
+    troubles = [] if campaign is not None and job.status is JobStatus.SUCCEEDED else view.troubles
     for trouble in [one for one in troubles if one.reason not in job.reason][:TROUBLES_SHOWN]:
         yield "trouble", short_line(str(trouble))
     if troubles:

@@ -8,6 +8,7 @@ import pytest
 
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.views.campaign import Forecast, campaign_of
+from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
@@ -17,6 +18,7 @@ from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import FindWork
+from codeconvoy.workers.git.forge.description import WorkspaceReport
 from codeconvoy.workers.runtime.projection.job_fields import dump
 from tests.support.campaign_world import CampaignWorld, problems_in
 from tests.support.job_world import cast
@@ -126,6 +128,24 @@ def test_what_resists_goes_to_the_next_role_with_the_reason_and_is_then_named():
     world.ended(JobStatus.PARTIAL, f"20 of 60 problems left; src/m00001.py: too hard for {second.role}")
     view = campaign_of(world.state)
     assert (view.resisting, {one.reason for one in view.resisted}) == (20, {f"too hard for {second.role}"})
+
+
+@pytest.mark.parametrize("failures", [1, 2])
+def test_a_pull_request_shows_one_goal_and_is_a_draft_while_problems_are_left(failures):
+    world = CampaignWorld(problems_in(3, 20), parallel=1)
+    left = [failures]
+
+    def agent(task):
+        if "m00001" in task.goal and left[0]:
+            left[0] -= 1
+            return world.void(task)
+        return world.fixes(task)
+
+    world.play(agent)
+    report = WorkspaceReport([world.state], world.state.published, set(world.state.tasks))
+    line = "[x] improve it (a)" if failures == 1 else "[ ] improve it (a): not done: 20 of 60 problems left"
+    assert (report.title(), report.sections()["goals"]) == ("improve it", f"### Goals\n\n- {line}")
+    assert report.is_draft == bool(dict(job_commands(world.state))) == (failures == 2)
 
 
 def test_a_conflict_waits_for_no_person():

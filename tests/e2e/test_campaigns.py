@@ -94,7 +94,7 @@ def test_json_without_a_check_and_each_miss_goes_back(fleet, tmp_path):
     repo = repository(tmp_path / "notes", {"a.txt": b"old\n", "keep.txt": b"kept\n"})
     goal = (
         "Renew\nFIRST rm a.txt\nFORBIDDEN echo old > a.txt; echo more >> keep.txt\n"
-        "NONE printf 'old one\\nold two\\n' > a.txt\nMORE echo new > a.txt"
+        "NONE (echo old one; echo old two) > a.txt\nMORE echo new > a.txt"
     )
     job = json.dumps(campaign(repo, goal, max_rounds=4, forbid_silencing=True)).encode()
 

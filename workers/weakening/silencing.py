@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 
 from codeconvoy.schemas.findings import CheckFinding, FindingKind
-from codeconvoy.workers.weakening.by_diff import EditedFile
+from codeconvoy.workers.weakening.by_diff import EditedFile, TestDiff
+from codeconvoy.workers.weakening.by_runs import failing_among
 from codeconvoy.workers.weakening.check_parts import Read
 from codeconvoy.workers.weakening.finder_settings import changed_finder
 
@@ -61,6 +62,16 @@ def find_silencing(
         FindingKind.FILE_DELETED: _deleted_files(files),
     }
     return [CheckFinding(kind=kind, name=name) for kind, names in named.items() for name in names]
+
+
+def silenced_tests(diff: TestDiff, goal: str) -> list[CheckFinding]:
+    """Return the tests that a task was to repair, and that its change deletes, skips or empties instead."""
+    listed = set(failing_among((test for test, _ in diff.weakened if test.name), [goal]))
+    return [
+        CheckFinding(kind=FindingKind.SILENCED, name=f"{test} ({kind})")
+        for test, kind in diff.weakened
+        if str(test) in listed
+    ]
 
 
 def _deleted_files(files: Sequence[EditedFile]) -> Iterator[str]:

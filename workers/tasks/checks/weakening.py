@@ -5,11 +5,11 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from codeconvoy.schemas.campaign_records import Finder
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.schemas.findings import REASON, for_record
 from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.contract import Context
 from codeconvoy.workers.git.trailers import one_line
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
@@ -17,13 +17,13 @@ from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.weakening.by_diff import EditedFile
 from codeconvoy.workers.weakening.judge import Judgement, judge_files
-from codeconvoy.workers.weakening.silencing import find_silencing
+from codeconvoy.workers.weakening.silencing import find_silencing, silenced_tests
 
 
 def judge_edits_of(
-    tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup, finder: Finder | None = None
+    tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup, task: Task | None = None
 ) -> Judgement:
-    """Judge some edits of a snapshot. With a campaign's `finder`, also find what silences it. Reads files."""
+    """Judge some edits of a snapshot. With a campaign's `task`, also find silencing. Reads files."""
 
     def content(entry: Entry | None) -> bytes | None:
         return None if entry is None else tree.contents.read(entry.blob)
@@ -33,7 +33,10 @@ def judge_edits_of(
 
     files = [EditedFile(edit.path, content(edit.before), edit.content) for edit in edits]
     judgement = judge_files(files, setup.check, setup.directory, read)
-    silenced = find_silencing(files, finder.command, finder.directory, read) if finder else []
+    if task is None or (quota := task.terms.quota) is None:
+        return judgement
+    silenced = find_silencing(files, quota.finder.command, quota.finder.directory, read)
+    silenced += silenced_tests(judgement.tests, task.goal)
     return Judgement(judgement.tests, [*judgement.check, *silenced])
 
 

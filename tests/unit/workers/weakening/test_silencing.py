@@ -1,7 +1,7 @@
 import pytest
 
-from codeconvoy.workers.weakening.by_diff import EditedFile
-from codeconvoy.workers.weakening.silencing import find_silencing
+from codeconvoy.workers.weakening.by_diff import EditedFile, compare_tests
+from codeconvoy.workers.weakening.silencing import find_silencing, silenced_tests
 
 
 def found(finder, *edits, others=None):
@@ -94,3 +94,11 @@ def test_a_file_that_leaves_the_finders_sight_is_named():
     assert found("lint", *moved, *renamed, ("d.py", "x", "\n")) == [
         f"file deleted: {path}" for path in ("src/a.py", "b.py", "d.py")
     ]
+
+
+def test_skipping_a_test_silences_a_finder_only_if_the_task_was_to_repair_it():
+    before = b"def test_a():\n    assert f()\n\n\ndef test_b():\n    assert g()\n"
+    diff = compare_tests([EditedFile("test_x.py", before, before.replace(b"def", b"@pytest.mark.skip\ndef"))])
+    (found,) = silenced_tests(diff, "Fix these:\n- test_x.py: test_a: assert 0")
+    assert (found.silences, found.name) == (True, "test_x.py::test_a (skipped)")
+    assert silenced_tests(diff, "Fix these:\n- test_x.py:1: E501 Line too long") == []

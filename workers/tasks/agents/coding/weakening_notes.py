@@ -41,8 +41,9 @@ class WeakeningNotes:
 
     async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
         """Return the proposal of these edits with its findings."""
-        finder = quota.finder if (quota := self.run.task.terms.quota) else None
-        judgement = await asyncio.to_thread(judge_edits_of, self.run.checkout.tree, edits, setup, finder)
+        judgement = await asyncio.to_thread(
+            judge_edits_of, self.run.checkout.tree, edits, setup, self.run.task
+        )
         if self.has_failed_check:
             proposed = replace(proposed, terms=replace(proposed.terms, has_failed_check=True))
         return with_findings(proposed, judgement, self.reason)

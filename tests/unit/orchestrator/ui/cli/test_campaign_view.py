@@ -1,0 +1,40 @@
+"""A campaign in the terminal."""
+
+from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events
+from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
+from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.views.goals import goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.schemas.budget import NANO, Amounts
+from codeconvoy.schemas.job_facts import CallBegun, CallEnded
+from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.schemas.problems import Problem
+from tests.support.campaign_world import CampaignWorld, problems_in
+
+
+def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():
+    world = CampaignWorld(problems_in(60, 20), parallel=2, budget=Budget(usd=200))
+    world.serve()
+    before, task, dollar = JobView(world.state), world.agents[0], Amounts(nano_usd=NANO)
+    world.say(CallBegun(call_id="c", task_id=task.task_id, round=1, worst=dollar))
+    world.say(CallEnded(call_id="c", spent=dollar))
+    world.now += 60_000
+    world.fixes(task)
+    world.serve()
+    view = JobView(world.state)
+    headline, outlook, *goals = (line.plain for line in screen(view, goals_of(view), world.now, 100, 24))
+    assert "1,180 of 1,200 problems left" in headline and len(goals) == 3
+    assert outlook.startswith("  $0.05 a problem · about $59.00 and 30")
+    assert any(
+        line.startswith("1,180 of 1,200 problems left, $0.05") for line in everyday_events(before, view)
+    )
+
+
+def test_the_summary_names_what_has_resisted_and_keeps_a_finders_text_inert():
+    world = CampaignWorld([Problem("a.py", line, "\x1b[2Jodd") for line in range(1, 13)])
+    world.play(lambda task: world.void(task, "too hard"))
+    text = "\n".join(f"{name} {value}" for name, value in summary(JobView(world.state), world.now))
+    assert (
+        "problems 12 of 12 problems left, 12 resisting" in text and "and 2 more, which `lint` lists" in text
+    )
+    assert text.count("odd") == 10 and "\x1b" not in text

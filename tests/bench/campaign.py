@@ -11,6 +11,7 @@ from codeconvoy.schemas.campaign_records import Demand
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.step import Command, Dispatch
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.results import Found, Worked
 from codeconvoy.schemas.tasks import FindWork, Task
 from codeconvoy.workers.runtime.projection.job_fields import dump
@@ -68,7 +69,7 @@ class _FoldAlone(CampaignWorld):
         self._stored: JobState | None = None
         self._left = files * MIN_SIZE
         self._shares = iter(list(share_out(census_of(problems_in(files, MIN_SIZE)), Demand())))
-        super().__init__((), parallel=AGENTS)
+        super().__init__((), parallel=AGENTS, deadline_seconds=CAMPAIGN_SECONDS)
 
     def run(self) -> float:
         began = time.process_time()

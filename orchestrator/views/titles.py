@@ -20,6 +20,7 @@ _SUBJECTS = _SUBJECTS_WITH_PATH | {
     "arbitration": "arbitration of {goal}",
     "preflight": "preflight",
     "plan": "plan",
+    "find": "finder",
 }
 _TITLES = {
     "edit": "{about}",

@@ -23,7 +23,7 @@ class Pilot(StrEnum):
     APPROVED = "approved"
 
 
-class CountPoint(msgspec.Struct, frozen=True):
+class CountPoint(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The number of problems at one time."""
 
     at: int
@@ -93,11 +93,13 @@ def agents_of(spec: JobSpec) -> int:
 
 
 def with_point(curve: tuple[CountPoint, ...], point: CountPoint) -> tuple[CountPoint, ...]:
-    """Add a count to a curve. If that is full, the point whose neighbours are closest in time is dropped."""
+    """Add a count to a curve. If that is full, it keeps the last count of each hundredth of its time."""
     if curve and curve[-1].left == point.left:
         return curve
-    curve = (*curve, point)
+    # Facts come from several clocks, and the curve must not turn back.
+    curve = (*curve, CountPoint(max(point.at, curve[-1].at), point.left) if curve else point)
     if len(curve) <= MAX_POINTS:
         return curve
-    dropped = min(range(1, len(curve) - 1), key=lambda n: curve[n + 1].at - curve[n - 1].at)
-    return curve[:dropped] + curve[dropped + 1 :]
+    span = curve[-1].at - curve[0].at + 1
+    slices = {(one.at - curve[0].at) * (MAX_POINTS // 2) // span: one for one in curve[1:]}
+    return curve[0], *slices.values()

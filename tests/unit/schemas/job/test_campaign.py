@@ -305,5 +305,5 @@ def test_a_long_curve_keeps_its_ends_and_its_shape():
     curve = ()
     for second in range(1_000):
         curve = with_point(curve, CountPoint(second, 1_000 - second))
-    assert (len(curve), curve[0].left, curve[-1].left) == (MAX_POINTS, 1_000, 1)
-    assert max(later.at - earlier.at for earlier, later in pairwise(curve)) < 15
+    assert (len(curve) <= MAX_POINTS, curve[0].left, curve[-1].left) == (True, 1_000, 1)
+    assert max(later.at - earlier.at for earlier, later in pairwise(curve)) < 30

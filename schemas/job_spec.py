@@ -199,7 +199,7 @@ class Retry(_Spec, frozen=True, kw_only=True):
     follow_up: str = ""
     """The key under which the job is submitted, if it takes messages to finished agents."""
     answers: tuple[CarriedAnswer, ...] = ()
-    rules: tuple[UserMessage, ...] = ()
+    rules: tuple[str, ...] = ()
     """The rules that users have given to all agents of the earlier job."""
 
 

@@ -35,6 +35,11 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         return f"A message from the user:\n{self.text}"
 
 
+def new_rule(text: str, by: str = "") -> UserMessage:
+    """Return a rule for all agents. It gets its number from each task that takes it."""
+    return UserMessage(number=0, text=text, by=by, is_rule=True)
+
+
 class TaskAnswer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The answer of a task, for a task that needs it."""
 

@@ -38,12 +38,13 @@ class Leftovers:
         if spec.until:  # its finder lists what is left
             pilot = 0 if job.campaign.pilot in (Pilot.WAITING, Pilot.APPROVED) else spec.pilot
             return with_free_choice(
-                job, replace(spec, pilot=pilot, retry=replace(spec.retry, job=job.job_id, rules=job.rules))
+                job,
+                replace(spec, pilot=pilot, retry=replace(spec.retry, job=job.job_id, rules=job.rule_texts)),
             )
         units = sorted(job.units.values(), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
             return with_free_choice(
-                job, replace(spec, retry=replace(spec.retry, job=job.job_id, rules=job.rules))
+                job, replace(spec, retry=replace(spec.retry, job=job.job_id, rules=job.rule_texts))
             )
         unfinished = [unit for unit in units if not self._is_finished(unit)]
         tasks: list[TaskSpec] = []
@@ -55,7 +56,7 @@ class Leftovers:
                 tasks.append(task)
         retry = Retry(job=job.job_id, since=job.since, tasks=tuple(retried), follow_up=spec.retry.follow_up)
         states = (job.tasks[task_id] for unit in unfinished or units for task_id in _first_tasks(unit))
-        retry = replace(retry, answers=carry_answers(job, states), rules=job.rules)
+        retry = replace(retry, answers=carry_answers(job, states), rules=job.rule_texts)
         left = {task.id for task in tasks}
         tasks = [replace(task, needs=tuple(need for need in task.needs if need in left)) for task in tasks]
         spec = with_tasks(spec, tasks, retry)

@@ -34,6 +34,7 @@ from codeconvoy.schemas.job_spec import (
     TaskKind,
     TaskSpec,
 )
+from codeconvoy.schemas.messages import new_rule
 from codeconvoy.schemas.paths import check_workspace, normalise
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
@@ -379,7 +380,7 @@ def _merge(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
 
 def _retry(spec: JobSpec) -> Iterator[BadInput]:
     try:
-        check_rules(spec.retry.rules)
+        check_rules(map(new_rule, spec.retry.rules))
     except BadInput as bad:
         yield BadInput("retry.rules", bad.reason, "Use `convoy retry`")
     for i, task in enumerate(spec.retry.tasks):
@@ -418,7 +419,8 @@ def _prices(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     for role in (roles[name] for name in roles_asked(spec) if name in roles):
         if "login" in role.options:
             reason = f"the role {role.name!r} uses a login: what it costs is known only afterwards"
-            yield BadInput("budget", reason, "Leave out the budget, or give the role a key instead")
+            field = "budget" if spec.budget.usd or spec.budget.tokens else "budget.task_usd"
+            yield BadInput(field, reason, "Leave out the budget, or give the role a key instead")
 
 
 def _merges(spec: JobSpec) -> bool:

@@ -48,7 +48,9 @@ def follow_up(job: JobState, states: Sequence[TaskState], attempt: int = 0) -> J
             feedback="".join(work.feedback[-1:])[:MAX_REASON_CHARS] * (state.status is not TaskStatus.DONE),
         )
         continued.append(with_veto(job, state, retried))
-    retry = Retry(tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rules)
+    retry = Retry(
+        tasks=tuple(continued), follow_up=key, answers=carry_answers(job, states), rules=job.rule_texts
+    )
     return with_free_choice(job, with_tasks(job.spec, tasks, retry))
 
 

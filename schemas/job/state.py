@@ -22,7 +22,7 @@ from codeconvoy.schemas.job.campaign.progress import Campaign
 from codeconvoy.schemas.job.delay_causes import Trouble
 from codeconvoy.schemas.job_facts import JobStatus, MergeBegun, Queued
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.messages import AgentQuestion, UserMessage
+from codeconvoy.schemas.messages import AgentQuestion, UserMessage, new_rule
 from codeconvoy.schemas.persistent_map import PersistentHeap, PersistentMap
 from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.results import Imported, Overlap, Planned, Published, Result
@@ -430,7 +430,13 @@ class JobState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     @property
     def rules(self) -> tuple[UserMessage, ...]:
         """The rules for all agents, with those of the job that this one continues."""
-        return (*(self.spec.retry.rules if self.spec else ()), *self.inbox.rules)
+        earlier = self.spec.retry.rules if self.spec else ()
+        return (*map(new_rule, earlier), *self.inbox.rules)
+
+    @property
+    def rule_texts(self) -> tuple[str, ...]:
+        """The texts of these rules."""
+        return tuple(rule.text for rule in self.rules)
 
     @property
     def is_closed(self) -> bool:

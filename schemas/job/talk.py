@@ -25,6 +25,7 @@ from codeconvoy.schemas.messages import (
     MAX_UNREAD_BYTES,
     AgentQuestion,
     UserMessage,
+    new_rule,
 )
 from codeconvoy.schemas.results import Asked
 from codeconvoy.schemas.tasks import EditWork
@@ -58,11 +59,8 @@ def _check_recipient(state: TaskState, sent: MessageSent) -> None:
     if sent.question and (question is None or question.number != sent.question):
         reason = f"task {task.task_id} has no open question" + f" {sent.question}" * (question is not None)
         raise BadInput("question", reason, "It may be answered already. `convoy tell` sends a message anyway")
-    if (
-        question is None
-        and not state.is_stopped
-        and state.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
-    ):
+    can_resume = state.is_stopped and not state.is_blocked
+    if question is None and not can_resume and state.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED):
         remedy = f"Continue its job first: convoy retry {task.job_id}"
         raise BadInput("task_id", f"task {task.task_id} was {state.status}", remedy)
 
@@ -112,7 +110,7 @@ def on_rule(step: Step, added: RuleAdded) -> None:
     Raises:
         BadInput: the job's rules would be too long.
     """
-    rule = UserMessage(number=0, text=added.text, by=added.by, is_rule=True)
+    rule = new_rule(added.text, added.by)
     check_rules((*step.job.rules, rule))
     step.change(inbox=step.job.inbox.updated(rules=(*step.job.inbox.rules, rule)))
     for state in list(step.tasks.values()):

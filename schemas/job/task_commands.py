@@ -51,7 +51,7 @@ def _apply(step: Step, fact: CommandSubmitted) -> AnswerSubmission | StartFollow
         remedy = "Give the whole id, as `convoy jobs -o json` prints it"
         raise BadInput("job_id", f"there is no job {step.job.job_id!r}", remedy)
     if isinstance(action, RuleAdded):
-        if all(rule.text != action.text for rule in step.job.rules):  # else it is a repetition
+        if action.text not in step.job.rule_texts:  # else it is a repetition
             _check_running(step.job, "Continue it with `convoy retry`, and add the rule then")
             on_rule(step, action)
         return AnswerSubmission(submission, None)

@@ -600,6 +600,55 @@ def test_an_agent_is_told_while_it_runs_and_after_the_end(place: Place, role: st
     assert titles.splitlines() == ["Add last", "Add later", "Count"]
 
 
+def test_a_stopped_task_keeps_its_edits_and_is_continued_in_its_job_or_after_it(place: Place) -> None:
+    def slow(name: str, **fields: object) -> dict[str, Any]:
+        wait = f"echo step >> {name}; grep -qx 'Go {name}' ~/told || while echo .; do sleep 1; done"
+        return sed(wait, id=f"slow-{name}", **fields)
+
+    def stop(name: str) -> str:
+        task_id = state_of(job, f"step >> {name}")[0]
+        until(lambda: activity(fleet, task_id).files, "the agent has written")
+        assert "its edits are kept" in fleet.convoy("cancel", task_id[:8], "--reason", "slow").good().out
+        return task_id
+
+    fleet = place.fleet
+    job_id = fleet.submit(
+        place.job(slow("a"), slow("b"), sed("cp a c; grep -x 'Go a' ~/told >> c", needs=["slow-a"]))
+    )
+    job = fleet.wait_job(job_id, lambda job: bool(job.units), "it has tasks")
+    stop("a")
+    fleet.convoy("tell", job_id[:8], "Go a").good()
+    fleet.convoy("retry", "slow-a").good()
+    fleet.wait_job(job_id, lambda job: job.open_units == 1, "only the other task is left")
+    other = stop("b")
+    ended = fleet.ended(job_id)
+    assert ended.status == "partial" and ended.reason.endswith(" (slow)") and ended.published is not None
+    assert place.files(ended.published.branch) == FILES | {"a": b"step\nstep\n", "c": b"step\nstep\nGo a\n"}
+    assert "+step" in fleet.convoy("task", "show", other, "--diff").good().out
+
+
+def test_a_real_agent_is_stopped_at_its_limit_of_cost_and_another_takes_over_a_failed_task(
+    place: Place,
+) -> None:
+    fleet, server, begun = place.fleet, place.server, len(place.server.asked)
+    server.model = lambda asked: replace(editor(asked), usage=COSTLY)
+    steps = {"role": "claude-code", "goal": "\n".join(f"RUN echo {step} >> steps" for step in range(3))}
+    failing = sed("echo begun >> draft; test $(wc -l < draft) = 2")
+    job = fleet.job_file(place.job(steps, failing, max_rounds=1))
+    first = fleet.convoy("run", job, "--task-budget", "1", "--escalate", "codex", "-o", "json").json()
+    assert (
+        first["status"] == "partial" and "stopped after $1.35, since a task may cost $1.00" in first["reason"]
+    )
+    assert any("The agent sed has failed" in prompts_in(asked) for asked in server.asked[begun:])
+    assert "has not finished" in fleet.convoy("diff", first["job_id"]).good().err
+    task_id = state_of(fleet.ended(first["job_id"]), "steps")[0]
+    second = fleet.convoy("retry", task_id[:8], "-o", "json").good().json()
+    assert place.files(second["branch"]) == FILES | {"steps": b"0\n1\n2\n", "draft": b"begun\nbegun\n"}
+    assert second["spent"]["calls"] == 1, "no step is paid for twice"
+    assert "has not finished" not in fleet.convoy("diff", first["job_id"]).good().err
+    assert fleet.convoy("cancel", task_id).status == 1
+
+
 def test_questions_of_an_ended_job_are_answered_by_json_and_left_to_a_retry(place: Place) -> None:
     def asking(name: str) -> dict[str, Any]:
         ask = f"echo draft >> {name}; printf 'QUESTION: Which?\\nSay.\\n'"

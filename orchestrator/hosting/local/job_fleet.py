@@ -30,6 +30,7 @@ from codeconvoy.orchestrator.hosting.local.outages import printing_outages, read
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
 from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
@@ -171,7 +172,7 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
         if presence.servers:
             source = "" if is_own_fleet or name in running else " (by the settings here; no worker runs yet)"
             yield f"Role {name} calls {', then '.join(presence.servers)}{source}"
-        for assumption in presence.assumptions if spec.budget.usd else ():
+        for assumption in presence.assumptions if limits_money(spec.budget) else ():
             yield f"Note: {assumption}. Set the options price_in and price_out of role {name}"
 
 

@@ -30,6 +30,14 @@ JobId = Annotated[
     str | None,
     typer.Argument(help="The job's id, or its first characters. Default: the latest.", callback=given_job),
 ]
+JobOrTaskId = Annotated[
+    str | None,
+    typer.Argument(
+        metavar="[JOB|TASK]",
+        help="The id of a job or a task, or its first characters. Default: the latest job.",
+        callback=given_job,
+    ),
+]
 
 
 TaskArgument = Annotated[

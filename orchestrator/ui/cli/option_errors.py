@@ -16,6 +16,7 @@ _OPTIONS = {
     "accept.quorum": "quorum",
     "accept.arbiter": "arbiter",
     "budget.usd": "budget",
+    "budget.task_usd": "task_budget",
 }
 """The options whose names are not those of their fields."""
 _PULL_REQUEST = re.compile(r"pull_request\.(base|remote|fork)")

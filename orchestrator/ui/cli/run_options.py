@@ -91,6 +91,19 @@ class RunOptions:
     recheck: RecheckOption = None
     prepare: PrepareOption = None
     budget: BudgetOption = None
+    task_budget: Annotated[
+        float | None,
+        typer.Option(
+            min=0,
+            metavar="DOLLARS",
+            help="Stop a task that has cost this much; the job goes on.",
+            rich_help_panel=Panel.AGENTS,
+        ),
+    ] = None
+    escalate: Annotated[
+        str | None,
+        typer.Option(metavar="ROLE", help="Takes over each task that fails.", rich_help_panel=Panel.AGENTS),
+    ] = None
     parallel: ParallelOption = None
     include_uncommitted: UncommittedOption = False
     no_preflight: NoPreflightOption = False
@@ -159,6 +172,11 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     if options.wait_for_answers is not None:
         human = msgspec.structs.replace(spec.human, wait_for_answers=options.wait_for_answers)
         spec = msgspec.structs.replace(spec, human=human)
+    if options.task_budget is not None:
+        budget = msgspec.structs.replace(spec.budget, task_usd=options.task_budget)
+        spec = msgspec.structs.replace(spec, budget=budget)
+    if options.escalate is not None:
+        spec = msgspec.structs.replace(spec, escalate=options.escalate)
     spec = msgspec.structs.replace(spec, accept=_accept_of(spec.accept, options))
     return msgspec.structs.replace(
         spec,

@@ -4,13 +4,13 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import duration, plain
 from codeconvoy.orchestrator.ui.cli.arguments import (
-    JobArgument,
     JobId,
+    JobOrTaskId,
     VerboseOption,
 )
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -19,6 +19,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_json,
     print_table,
     stderr,
+    stdout,
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
@@ -26,7 +27,7 @@ from codeconvoy.orchestrator.ui.cli.watching import show_to_end, watch_job
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -80,29 +81,47 @@ def _row(view: JobView, id_length: int) -> tuple[str, ...]:
 
 
 def cancel_job(
-    job: JobArgument,
-    reason: Annotated[str, typer.Option(help="The reason, which is stored with the job.")] = "",
+    job: JobOrTaskId = None,
+    reason: Annotated[str, typer.Option(help="The reason, which is stored with the job or task.")] = "",
     no_wait: Annotated[bool, typer.Option("--no-wait", help="Don't wait until it has ended.")] = False,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
 ) -> None:
-    """Cancel a job. What has landed stays on its branch.
+    """Cancel a job, or stop one task.
+
+    What has landed stays on the branch. A stopped task keeps its edits for `convoy retry`, and its job goes
+    on. The exit code is 1 if the job or task has ended otherwise.
 
     ```sh
     convoy cancel 5f0c --reason "wrong branch"
+    convoy cancel 8680e1d2
     ```
     """
 
-    async def work(fleet: Fleet) -> JobState:
-        projection = fleet.jobs()
-        found = await find_job(projection, job)
+    async def work(fleet: Fleet) -> JobState | Stopped:
+        found, task = await find_job_or_task(fleet.jobs(), job)
+        if task is not None:
+            return await cancel_task(fleet, task.task.task_id, reason, waits=not no_wait)
         if found.ended:
             return found
         await cancel(fleet, found.job_id, user_name(), reason)
         return found if no_wait else await show_to_end(fleet, found.job_id, output, is_verbose=is_verbose)
 
     ended = with_fleet(work, writes=True)
-    if ended.ended and ended.status is not JobStatus.CANCELLED:
+    if isinstance(ended, Stopped):
+        _show_stopped(ended, output)
+    elif ended.ended and ended.status is not JobStatus.CANCELLED:
         when = "has ended with another status" if ended.is_cancel_requested else "had ended already"
         stderr().print(f"The job {when}: {ended.status}")
+        raise typer.Exit(1)
+
+
+def _show_stopped(stopped: Stopped, output: Output) -> None:
+    task = stopped.state.task
+    if output is Output.JSON:
+        about = {"job_id": task.job_id, "task_id": task.task_id, "status": stopped.state.status}
+        print_json({**about, "is_stopped": stopped.is_stopped})
+    else:
+        (stdout() if stopped.is_stopped else stderr()).print(stopped.summary, soft_wrap=True)
+    if not stopped.is_stopped:
         raise typer.Exit(1)

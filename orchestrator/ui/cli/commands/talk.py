@@ -1,11 +1,13 @@
-"""`convoy tell` and `convoy answer`: messages to the agent of a task."""
+"""`convoy tell` and `convoy answer`: messages to the agent of a task, and rules for a job."""
 
 import sys
+from functools import partial
 from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.tell import tell
+from codeconvoy.orchestrator.actions.tell import add_rule, tell
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
@@ -14,6 +16,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import TaskArgument, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    not_empty,
     print_json,
     print_note,
     stdout,
@@ -21,7 +24,18 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.state import JobState
 
+Recipient = Annotated[
+    str,
+    typer.Argument(
+        metavar="TASK|JOB",
+        help="The id of a task or a job, or its first characters.",
+        callback=not_empty("TASK", "`convoy tasks` lists the ids"),
+    ),
+]
 TextArgument = Annotated[str, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
 FollowUpBudget = Annotated[
     float | None,
@@ -34,20 +48,22 @@ FollowUpBudget = Annotated[
 
 
 def tell_agent(
-    task: TaskArgument,
+    task: Recipient,
     text: TextArgument,
     budget: FollowUpBudget = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
 ) -> None:
-    """Send a message to the agent of a task.
+    """Send a message to the agent of a task, or a rule to all agents of a job.
 
     A finished agent continues in its own conversation. If its job has ended, that is a new job, which this
-    command watches. The exit code is then 0 if it succeeded, else 1.
+    command watches. The exit code is then 0 if it succeeded, else 1. A rule also reaches the job's later
+    agents, and those of its retries.
 
     ```sh
     convoy tell 5f0c81 "Keep the old name as an alias"
     convoy tell 5f0c81 - --budget 2 < failure.log
+    convoy tell 94394f "Add no dependencies"
     ```
     """
     _send(task, text, budget, output, is_verbose=is_verbose, is_answer=False)
@@ -79,6 +95,11 @@ def _send(
     check_text(text)
     was_down = not has_working_fleet(load_settings(), print_note)
     with stored_fleet(writes=True):
+        if not is_answer and (
+            ruled := with_fleet(partial(_add_rule, wanted=task, text=text, budget=budget), writes=True)
+        ):
+            _show_rule(ruled, output, is_verbose=is_verbose, was_down=was_down)
+            return
         told = with_fleet(lambda fleet: tell(fleet, task, text, is_answer=is_answer, usd=budget), writes=True)
         job, task_id = told.job, told.task.task_id
         assert job.spec is not None, "a job with tasks has a spec"
@@ -92,3 +113,22 @@ def _send(
             print_json({"job_id": told.taken_by, "task_id": task_id})
         else:
             stdout().print(f"Sent. Follow the agent: convoy task show {task_id[:SHORT_ID]} --follow")
+
+
+async def _add_rule(fleet: Fleet, wanted: str, text: str, budget: float | None) -> JobState | None:
+    """Add a rule if `wanted` names a job, and return the job that has taken it."""
+    job, task = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
+    if task is not None:
+        return None
+    if budget is not None:
+        raise BadInput("--budget", "a rule starts no job", "Leave it out")
+    return await add_rule(fleet, job, text)
+
+
+def _show_rule(job: JobState, output: Output, *, is_verbose: bool, was_down: bool) -> None:
+    if was_down and job.spec is not None:
+        resume(job.job_id, job.spec, output, is_verbose=is_verbose)
+    elif output is Output.JSON:
+        print_json({"job_id": job.job_id})
+    else:
+        stdout().print(f"All running and later agents of job {job.job_id[:SHORT_ID]} get the rule")

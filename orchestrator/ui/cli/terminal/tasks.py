@@ -38,6 +38,8 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     calls = f"{len(turns)} kept" if turns else "none kept: none was made, or they were kept long enough"
     yield f"task    {task.task_id}, round {task.round}: {goal}"
     yield f"for     {task.role} {task.path}"
+    if state.control.escalated_from:
+        yield f"after   {state.control.escalated_from}, which has failed at it"
     yield f"status  {state.status}" + (f": {reason}" if reason else "")
     if state.needs:
         yield f"needs   {', '.join(view.needs)}"
@@ -45,7 +47,7 @@ def task_lines(view: TaskView, turns: Sequence[ModelCall]) -> Iterator[str]:
     if answer := view.answer:
         yield f"answer  {answer}"
     for message in task.messages:
-        yield f"message {message.by or 'convoy'}: {message.text}"
+        yield f"{'rule' if message.is_rule else 'message':<8}{message.by or 'convoy'}: {message.text}"
     if state.question is not None and state.question.preamble:
         yield f"wrote   {state.question.preamble}".replace("\n", "\n        ")
     for name, line in zip(("asks", ""), question_lines(state), strict=False):

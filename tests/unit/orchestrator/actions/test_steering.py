@@ -1,0 +1,162 @@
+"""Stopping, continuing and escalating tasks, and rules, through the commands of a fleet in memory."""
+
+import asyncio
+from collections import Counter
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from codeconvoy.orchestrator.actions import retry as retrying
+from codeconvoy.orchestrator.actions.cancel import cancel_task
+from codeconvoy.orchestrator.actions.retry import retry_task
+from codeconvoy.orchestrator.actions.tell import add_rule
+from codeconvoy.orchestrator.job_file.loading import check, roles_asked, spec_of_goals
+from codeconvoy.orchestrator.job_file.task_commands import read_command
+from codeconvoy.orchestrator.views.goals import goals_of
+from codeconvoy.orchestrator.views.job_result import read_job_diff
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.job_facts import JobStatus, JobSubmitted
+from codeconvoy.schemas.job_spec import JobSpec, Pipeline, TaskSpec
+from codeconvoy.workers.agents.contract import Edits, FileEdit
+from codeconvoy.workers.roles.registry import load_roles
+from tests.support.daily_jobs import texts_of
+from tests.support.git_repos import repository
+from tests.support.memory_fleet import MemoryFleet
+
+
+class Steered(MemoryFleet):
+    """Its agents write their goals into their files. `slow` waits for `released`, and `weak` fails."""
+
+    redis = redis_prefix = None
+
+    def __init__(self, root: Path) -> None:
+        super().__init__({"slow": self._slow, "weak": self._weak, "strong": self._write}, root / "cache")
+        self.repo, self.released = repository(root / "repo", {"readme": b""}), asyncio.Event()
+        self.runs: Counter[str] = Counter()
+
+    def _write(self, context):
+        return Edits((FileEdit(context.task.path, context.task.goal.encode()),))
+
+    async def _slow(self, context):
+        self.runs[context.task.path] += 1
+        await self.released.wait()
+        return self._write(context)
+
+    def _weak(self, context):
+        raise AgentError("it is too hard")
+
+    async def start(self, *tasks: TaskSpec, **fields):
+        pipeline = Pipeline(generate=(), review=(), test=())
+        spec = JobSpec(
+            repository=str(self.repo),
+            workspace="w",
+            branch="out",
+            goal="Go",
+            tasks=tasks,
+            pipeline=pipeline,
+            **fields,
+        )
+        await self.tell("job", JobSubmitted(spec=spec))
+        return await self.until(self._with_tasks)
+
+    async def _with_tasks(self):
+        job = await self.jobs().job("job")
+        return job if job and job.units else None
+
+
+@pytest.fixture
+def play(tmp_path, monkeypatch):
+    monkeypatch.setattr(retrying, "forget_usage_limits", lambda redis, prefix: asyncio.sleep(0))
+
+    def run(story):
+        async def on_fleet():
+            async with Steered(tmp_path).running() as fleet:
+                await story(fleet)
+
+        asyncio.run(on_fleet())
+
+    return run
+
+
+def slow(name: str, *needs: str) -> TaskSpec:
+    return TaskSpec(role="slow", path=name, id=name, needs=needs)
+
+
+def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
+    async def story(fleet):
+        await fleet.start(slow("one"), slow("two"), slow("three"), slow("last", "two"), slow("rest"))
+        assert (await find_job_or_task(fleet.jobs(), "one"))[1].name == "one"
+        assert (await find_job_or_task(fleet.jobs(), "jo"))[1] is None
+        for name in ("last", "one", "two", "three", "three"):
+            assert (await cancel_task(fleet, name, "too slow")).is_stopped
+        assert (await retry_task(fleet, "one")).successor is None
+        fleet.released.set()
+        job = await fleet.end_of("job")
+        assert job.status is JobStatus.PARTIAL and set(texts_of(fleet.repo, "out")) == {
+            "readme",
+            "one",
+            "rest",
+        }
+        assert [goal.reason.endswith(" (too slow)") for goal in goals_of(JobView(job))] == [0, 1, 1, 1, 0]
+        assert "had landed" in (await cancel_task(fleet, "one")).summary
+        for name, reason in (("one", "is done"), ("last", "it needs 'two'")):
+            with pytest.raises(BadInput, match=reason):
+                await retry_task(fleet, name)
+        for name in ("two", "last", "three"):
+            assert (await read_job_diff(fleet, job)).notes, "a stopped task is still left out"
+            await fleet.do(f"retry-{name}", (await retry_task(fleet, name)).successor)
+        diff = await read_job_diff(fleet, job)
+        assert (diff.files, diff.notes) == (("last", "one", "rest", "three", "two"), ())
+
+    play(story)
+
+
+def test_a_rule_repeats_only_the_work_that_had_begun_and_reaches_the_stronger_role(play):
+    async def story(fleet):
+        second = TaskSpec(role="slow", path="first", also=("second",))  # it is queued behind the first
+        weak = TaskSpec(role="weak", path="hard", needs=("first",))
+        job = await fleet.start(slow("first"), second, weak, escalate="strong")
+        await fleet.until(lambda: asyncio.sleep(0, fleet.runs["first"]))
+        await add_rule(fleet, job, "Be brief")
+        await fleet.settle()
+        fleet.released.set()
+        job = await fleet.end_of("job")
+        assert job.status is JobStatus.SUCCEEDED and fleet.runs["first"] == 3
+        assert all(texts_of(fleet.repo, "out")[path].endswith("Be brief") for path in ("first", "hard"))
+        with pytest.raises(BadInput, match="has ended"):
+            await add_rule(fleet, job, "Too late")
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("role", "reason"),
+    [
+        ("codx", "unknown role"),
+        ("reviewer", "not edit"),
+        ("generator", "are named"),
+        ("claude-code", "already"),
+    ],
+)
+def test_the_stronger_role_is_checked_before_the_job_starts(tmp_path, role, reason):
+    spec, roles = spec_of_goals(tmp_path, ["Fix it"], ["claude-code"]), load_roles(None)
+    with pytest.raises(BadInput, match=f"escalate: .*{reason}"):
+        check(msgspec.structs.replace(spec, escalate=role), roles)
+    check(good := msgspec.structs.replace(spec, escalate="codex"), roles)
+    assert roles_asked(good) == ("claude-code", "codex")
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"command": "rule", "text": " "},
+        {"command": "rule", "text": "x", "task_id": "t"},
+        {"command": "cancel"},
+    ],
+)
+def test_a_command_that_could_be_taken_for_another_is_refused(fields):
+    with pytest.raises(BadInput):
+        read_command({"job_id": "j", **fields})

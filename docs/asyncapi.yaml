@@ -1055,7 +1055,7 @@ components:
           description: The rules that users have given to all agents of the earlier job.
           type: array
           items:
-            $ref: '#/components/schemas/UserMessage'
+            type: string
           default: []
       required: []
       additionalProperties: false

@@ -87,7 +87,7 @@ lock: $(VENV)/.dev ## bring the lock files in line with pyproject.toml and the p
 	@mkdir -p build
 	$(BIN)/python -c 'import tomllib; groups = tomllib.load(open("pyproject.toml", "rb"))["dependency-groups"]; \
 		print(*groups["dev"], sep="\n")' > build/dev.in
-	$(COMPILE) --extra otel --extra registry --all-build-deps -o requirements.lock pyproject.toml
+	$(COMPILE) --extra aws --extra azure --extra google --extra otel --extra registry --all-build-deps -o requirements.lock pyproject.toml
 	$(COMPILE) -o requirements-dev.lock requirements.lock build/dev.in
 	deploy/kafka/lock.sh > build/kafka.lock
 	mv build/kafka.lock $(KAFKA_LOCK)

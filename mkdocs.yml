@@ -55,6 +55,7 @@ nav:
           - guides/services.md
           - guides/hooks.md
           - guides/models.md
+          - guides/clouds.md
           - guides/extending.md
           - guides/submitting.md
       - Operate:

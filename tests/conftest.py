@@ -32,6 +32,7 @@ settings.load_profile("tests")
 
 _DEVELOPERS_OWN = re.compile(
     r"ANTHROPIC_|OPENAI_|(GOOGLE_)?GEMINI_|CLAUDE|CODEX_|GH_|GITHUB_|GITEA_|GITLAB_|GL_HOST|CI_SERVER_URL"
+    r"|AWS_|AZURE_|GOOGLE_|GCLOUD_|CLOUD_ML_|VERTEX_|IDENTITY_|MSI_"
     # A git hook that runs the tests gets these. They would turn a test's git against the developer's clone.
     r"|GIT_(DIR|COMMON_DIR|WORK_TREE|INDEX_FILE|OBJECT_DIRECTORY|PREFIX)$"
 )
@@ -43,6 +44,15 @@ def pytest_configure() -> None:
         if _DEVELOPERS_OWN.match(name):
             del os.environ[name]
     os.environ.update(CLAUDE_CONFIG_DIR="/nonexistent", CODEX_HOME="/nonexistent")
+    # The clouds' libraries would read the developer's logins, and ask for a metadata service.
+    os.environ.update(
+        AWS_CONFIG_FILE="/nonexistent",
+        AWS_SHARED_CREDENTIALS_FILE="/nonexistent",
+        AWS_EC2_METADATA_DISABLED="true",
+        CLOUDSDK_CONFIG="/nonexistent",
+        NO_GCE_CHECK="true",
+        AZURE_TOKEN_CREDENTIALS="EnvironmentCredential",
+    )
 
 
 def pytest_collection() -> None:

@@ -8,14 +8,17 @@ import shutil
 from collections.abc import Mapping
 from dataclasses import replace
 
+import msgspec
 from pydantic import SecretStr
 
 from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION, configured_account
+from codeconvoy.workers.agents.coding.configured_accounts import claude_account, configured_account
 from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.llm.clouds import cloud
 from codeconvoy.workers.llm.provider import key_variable
-from codeconvoy.workers.llm.providers.servers import NO_KEY, Account, is_same_server
+from codeconvoy.workers.llm.providers.servers import NO_KEY, SUBSCRIPTIONS, Account, is_same_server
+from codeconvoy.workers.llm.providers.tls import tls_of
 
 _URL_VARIABLES = {
     "openai": "OPENAI_BASE_URL",
@@ -28,8 +31,10 @@ _SECRET_KINDS = ("API_KEY", "AUTH_TOKEN", "CUSTOM_HEADERS")
 def account_named(name: str, settings: Settings, environment: Mapping[str, str]) -> Account:
     """Return the account of a vendor, or the one that a role's option `key` names."""
     variables = [key_variable(name, kind) for kind in _SECRET_KINDS]
+    tls = tls_of(environment, is_anthropic=name == "anthropic")
     if name not in _URL_VARIABLES:
-        return Account(name, "", *(environment.get(variable, "") for variable in variables))
+        key, token, headers = (environment.get(variable, "") for variable in variables)
+        return Account(name, "", key, token, headers, tls=tls)
     url, shared_url = getattr(settings, _URL_VARIABLES[name].lower()), environment.get(_URL_VARIABLES[name])
     # If CONVOY_…_BASE_URL replaces the server of other programs, their secrets are not meant for it.
     is_replaced = bool(shared_url and url and not is_same_server(url, shared_url))
@@ -40,15 +45,21 @@ def account_named(name: str, settings: Settings, environment: Mapping[str, str])
         setting: SecretStr | None = getattr(settings, variable.lower(), None)
         return setting.get_secret_value() if setting else environment.get(variable, "")
 
-    return Account(name, url, *map(secret, variables))
+    key, token, headers = map(secret, variables)
+    return Account(name, url, key, token, headers, tls=tls)
 
 
 def default_account(role: Role, settings: Settings, environment: Mapping[str, str]) -> Account | None:
     """Return the account of a role's first provider if its options name none; None if it calls no model."""
     if role.provider != CODING_AGENT:
-        return (
-            account_named(role.provider, settings, environment) if role.provider in _URL_VARIABLES else None
-        )
+        if role.provider not in _URL_VARIABLES:
+            return None
+        account = account_named(role.provider, settings, environment)
+        has_own = any(environment.get(f"{ENV_PREFIX}ANTHROPIC_{kind}") for kind in ("BASE_URL", "API_KEY"))
+        if role.provider != "anthropic" or has_own:
+            return account
+        found = claude_account(account, environment)
+        return account if _chooses_other(role, found) else found
     name = role.options.get("preset", "")
     if name not in presets():
         return account_named("openai", settings, environment) if "key" in role.options else None
@@ -64,21 +75,30 @@ def default_account(role: Role, settings: Settings, environment: Mapping[str, st
         if alone.url and not is_same_server(alone.url, account.url):
             replacing = account_named(preset.api, settings, {**environment, variable: alone.url})
             return replace(replacing, name=f"${own}")
-    return configured_account(name, account, environment)
+    found = configured_account(name, account, environment)
+    return account if found.cloud and _chooses_other(role, found) else found
+
+
+def _chooses_other(role: Role, account: Account) -> bool:
+    """Return whether a role's options name another key or server than an account's."""
+    url = role.options.get("base_url")
+    is_elsewhere = url is not None and not is_same_server(url, account.url)
+    return is_elsewhere or role.options.get("key", account.name) != account.name
 
 
 def with_accounts(role: Role, settings: Settings, environment: Mapping[str, str]) -> Role:
     """Return a role whose providers name their server and their key in their options."""
-    first, *others = (
-        _options(one, default_account(one, settings, environment)) for _, one in role.by_provider()
-    )
+    providers = [(one, default_account(one, settings, environment)) for _, one in role.by_provider()]
+    first, *others = (_options(*provider) for provider in providers)
     further = tuple(replace(one, options=options) for one, options in zip(role.next, others, strict=True))
-    return replace(role, options=first, next=further)
+    account = providers[0][1]
+    deployment = account.model if account and first.get("key") == account.name else ""
+    return replace(role, model=role.model or deployment, options=first, next=further)
 
 
 def _options(role: Role, account: Account | None) -> Mapping[str, str]:
     options = dict(role.options)
-    if account is None or ("login" in options and account.name != SUBSCRIPTION):
+    if account is None or ("login" in options and account.name not in SUBSCRIPTIONS):
         return options
     if options.pop("login", None):  # the token for unattended use takes its place
         options.setdefault("internet", "true")
@@ -92,9 +112,9 @@ def _options(role: Role, account: Account | None) -> Mapping[str, str]:
     if is_elsewhere and (account.url or account.name not in _URL_VARIABLES):
         options["key"] = NO_KEY
     elif account.name not in _URL_VARIABLES:
-        options["key"] = account.name if account.credentials or not account.url else NO_KEY
-    if options.get("key") == SUBSCRIPTION:  # this token may only call models, not list them
-        options.setdefault("check_at_start", "false")
+        options["key"] = account.name if account.credentials or account.cloud or not account.url else NO_KEY
+    if account.cloud:
+        options[cloud.OPTION] = msgspec.json.encode(account.cloud).decode()
     return options
 
 

@@ -13,7 +13,9 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.agents.coding.program import model_of
+from codeconvoy.workers.agents.coding.subscriptions import uses_subscription, vendor_servers
 from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
@@ -28,18 +30,25 @@ class Presence(msgspec.Struct, frozen=True):
     """The servers of the role, in the order in which they are asked."""
     assumptions: tuple[str, ...] = ()
     """About the prices of the models that the role names."""
+    is_subscription: bool = False
 
 
 def presence_of(role: Role) -> Presence:
     """Describe the model servers of a role."""
-    if "login" in role.options:
-        return Presence(("its vendor directly, with a login",))
+    if uses_subscription(role):
+        hosts = " and ".join(map(host_of, vendor_servers(role))) or "its vendor"
+        return Presence((f"{hosts} directly, with a subscription",), is_subscription=True)
     model = model_of(role)
     models = [one for _, one in model.by_provider() if one.provider in MODEL_PROVIDERS]
-    servers = (host_of(url_of(one)) + " without a key" * (one.options.get("key") == NO_KEY) for one in models)
     # A coding agent's model is known only from its requests.
     assumptions = (budget_price(one).assumption for one in models if model is role)
-    return Presence(tuple(servers), tuple(filter(None, assumptions)))
+    return Presence(tuple(map(_server, models)), tuple(filter(None, assumptions)))
+
+
+def _server(role: Role) -> str:
+    if (cloud := cloud_of(role)) is not None:
+        return f"{TITLES[cloud.platform]} at {host_of(url_of(role))}"
+    return host_of(url_of(role)) + " without a key" * (role.options.get("key") == NO_KEY)
 
 
 async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:

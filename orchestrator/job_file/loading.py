@@ -18,7 +18,6 @@ from codeconvoy.orchestrator.job_file.job_yaml import MAX_BYTES, did_you_mean, p
 from codeconvoy.orchestrator.job_file.plans import planning_problems
 from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
-from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
 from codeconvoy.schemas.globs import compile_glob, compile_globs
@@ -192,7 +191,6 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     yield from _merge(spec, roles)
     yield from _limits(spec)
     yield from _retry(spec)
-    yield from _prices(spec, roles)
     yield from _test_command(spec.test_command)
     yield from service_problems(spec.services)
     yield from _hooks(spec, roles)
@@ -410,17 +408,6 @@ def _limits(spec: JobSpec) -> Iterator[BadInput]:
     for field, value, least, most in limits:
         if not math.isfinite(value) or not least <= value <= most:
             yield BadInput(field, f"{value} is out of range", f"Use {least} to {most}")
-
-
-def _prices(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
-    """A budget needs to know what each model of the job costs, before a call is made."""
-    if not (limits_money(spec.budget) or spec.budget.tokens > 0):
-        return
-    for role in (roles[name] for name in roles_asked(spec) if name in roles):
-        if "login" in role.options:
-            reason = f"the role {role.name!r} uses a login: what it costs is known only afterwards"
-            field = "budget" if spec.budget.usd or spec.budget.tokens else "budget.task_usd"
-            yield BadInput(field, reason, "Leave out the budget, or give the role a key instead")
 
 
 def _merges(spec: JobSpec) -> bool:

@@ -182,13 +182,24 @@ def test_the_cause_of_a_wait_and_an_assumed_price_are_shown(place):
     assert "of it assumed" in done.out and "claude-opus-9-9 has no list price" in done.out
 
 
-def test_a_subscriptions_token_stays_with_the_worker(place, kafka, redis_url, prefix):
-    names = ("HOME", "PATH", "ANTHROPIC_BASE_URL")
+def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_budget(
+    place, kafka, redis_url, prefix
+):
+    names = ("HOME", "PATH", "ANTHROPIC_BASE_URL", "CONVOY_OWN_MACHINE")
     environment = {**{name: place.fleet.environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
+    place.server.model = lambda asked: replace(editor(asked), usage=(1_000, 0, 100_000))
     with Fleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
         fleet.share(*CORE, "claude-code")
-        task = {"role": "claude-code", "goal": "RUN env > seen.txt"}
-        tree = replace(place, fleet=fleet).run(task, budget={"usd": 5})
-    headers = place.server.asked[0].headers
+        goals = ("RUN touch first", "RUN touch second")
+        tasks = [{"role": "claude-code", "goal": goal} for goal in goals]
+        job = place.job(*tasks, budget={"usd": 0.5}, parallel=1)
+        done = fleet.convoy("run", fleet.job_file(job), "-o", "json")
+        shared = fleet.convoy("worker", "claude-code", CONVOY_OWN_MACHINE="false")
+    assert shared.status == 2 and "a shared worker can't use a subscription" in " ".join(shared.err.split())
+    ended, headers = done.json(), place.server.asked[0].headers
     assert headers["authorization"] == f"Bearer {KEY}" and "oauth" in headers["anthropic-beta"]
-    assert KEY.encode() not in tree["seen.txt"]
+    assert "the agent can read the subscription's token" in " ".join(done.err.split())
+    assert ended["status"] == "budget_exhausted" and ended["spent"]["usd"] > 0.5, ended
+    assert ended["spent"]["tokens"] == 101_000 * len(place.server.asked)
+    tree = place.files(ended["branch"])
+    assert "first" in tree and "second" not in tree

@@ -299,3 +299,11 @@ def test_anthropics_rate_counts_neither_cache_reads_nor_the_output_limit(place, 
                 assert (await client.ask(model=MODELS[api], max_tokens=128_000)).status_code == expected
 
     run(place, test)
+
+
+def test_a_403_reaches_the_agent_with_its_message_and_ends_nothing(place):
+    response, calls = ask(
+        place, "messages", status(403, type="permission_error", message="only Opus is allowed")
+    )
+    assert (response.status_code, response.json()["error"]["message"]) == (403, "only Opus is allowed")
+    assert calls.failure is None and booked(place) == (0, 0) and len(place.server.asked) == 1

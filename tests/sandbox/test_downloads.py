@@ -252,3 +252,15 @@ def test_npm_shows_why_it_was_refused(tmp_path, authority, name):
 def test_public_registries_need_no_setting(method, url, target, is_allowed):
     rules = DownloadRules(WebAccess(), is_enabled=True)
     assert (not rules.judge_request(method, WebOrigin.of(url), target)) is is_allowed
+
+
+def test_an_agent_with_a_subscription_reaches_its_vendor_unread_and_no_other_server(tmp_path, authority):
+    with serve_registry(authority) as vendor, serve_registry(authority) as other:
+        project = project_with(tmp_path, authority)
+        # It trusts only the vendor's authority, so it would notice if the worker decrypted the connection.
+        pinned = f"echo '{authority.cert_pem.bytes().decode()}' > /tmp/ca; "
+        pinned += "SSL_CERT_DIR=/none SSL_CERT_FILE=/tmp/ca"
+        script = f"{pinned} {request('GET', f'{vendor.url}/v1')}; {request('GET', f'{other.url}/v1')}"
+        output = project.as_agent(script, [vendor.url]).output
+    assert (len(vendor.requests), other.requests) == (1, [])
+    assert output.splitlines()[-1].startswith("403 codeconvoy:")

@@ -182,8 +182,11 @@ class ModelServer:
             self._server = self._bound(self._server.server_address[1])
             self._serve()
 
+    def handler(self) -> type["Handler"]:
+        return Handler
+
     def _bound(self, port: int) -> ThreadingHTTPServer:
-        return _Server(("127.0.0.1", port), type("Handler", (_Handler,), {"owner": self}))
+        return _Server(("127.0.0.1", port), type("Handler", (self.handler(),), {"owner": self}))
 
     def _serve(self) -> None:
         threading.Thread(
@@ -246,7 +249,7 @@ class _Server(ThreadingHTTPServer):
     seconds."""
 
 
-class _Handler(BaseHTTPRequestHandler):
+class Handler(BaseHTTPRequestHandler):
     owner: ModelServer
     protocol_version = "HTTP/1.1"
     api: str
@@ -264,8 +267,11 @@ class _Handler(BaseHTTPRequestHandler):
         """Tests print nothing."""
 
     def do_POST(self) -> None:
-        body = json.loads(self.rfile.read(int(self.headers["content-length"])))
-        path = self.path.partition("?")[0]
+        self.answer(
+            self.path.partition("?")[0], json.loads(self.rfile.read(int(self.headers["content-length"])))
+        )
+
+    def answer(self, path: str, body: dict[str, Any]) -> None:
         if path == "/v1/messages/count_tokens":
             self._json(200, {"input_tokens": 100}, {})
             return

@@ -6,7 +6,7 @@ from importlib import import_module
 
 from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.workers.llm.providers.transport import trusted
+from codeconvoy.workers.llm.providers.tls import trusted
 
 LATE = ("aiohttp.web", "anthropic", "genai_prices.data_snapshot", "openai")
 

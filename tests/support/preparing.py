@@ -71,7 +71,7 @@ class Project:
     def prepare(self, command: str):
         return asyncio.run(self.preparations.get(command, self.tree()))
 
-    def as_agent(self, script: str) -> ScriptRun:
+    def as_agent(self, script: str, vendors=()) -> ScriptRun:
         """Run a script that must succeed, in the sandbox of an agent without internet access."""
         tree = self.tree()
 
@@ -81,7 +81,7 @@ class Project:
                 checkout = await self.checkouts.checkouts.open("w", sandbox.checkout)
                 checkout.secrets = SharedSecrets(tree, policy.toolchains.shared_files)
                 async with AsyncExitStack() as stack:
-                    ways = Forwarding(sandbox)
+                    ways = Forwarding(sandbox, vendors)
                     stack.push_async_callback(ways.close)
                     session = await sandbox.start(
                         ["/bin/sh", "-c", script],

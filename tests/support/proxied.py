@@ -17,7 +17,7 @@ from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.providers.servers import access_of
-from codeconvoy.workers.llm.providers.transport import trusted
+from codeconvoy.workers.llm.providers.tls import trusted
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.proxy.pause import Pause

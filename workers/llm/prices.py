@@ -7,7 +7,7 @@ import math
 import re
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from decimal import Decimal
 from typing import TYPE_CHECKING
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
 from codeconvoy.workers.llm.usage import Tokens
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ MARGIN_PERCENT = 25
 """Added to the price of a listed model that is used to estimate an unlisted one."""
 _WRITE, _WRITE_1H, _SEARCH_USD = Decimal("1.25"), Decimal(2), Decimal("0.01")
 """The vendors' usual terms: cache writes as multiples of the input price, and the fee of a web search."""
+_REGIONAL_PERCENT, _GOVERNMENT_PERCENT = 110, 120
+"""The clouds' prices outside their global endpoints, and in AWS GovCloud."""
 _MILLION = 1_000_000
 _VENDORS = {"claude": "anthropic", "gpt": "openai", "o": "openai", "gemini": "gemini"}
 _VENDORS_NAME = re.compile(r"(?:^|(?<=[/.:]))(claude|gpt(?!-oss)|gemini|o(?=\d)).*")
@@ -67,6 +70,8 @@ class ListPrice:
     listed: "ModelPrice"
     assumption: str = ""
     """Names both models if these prices estimate another model's. The margin is then added."""
+    percent: int = 100
+    """A cloud's price as a percentage of the listed one."""
 
     def nano_usd(self, tokens: Tokens) -> int:
         """Return billionths of a dollar, rounded up."""
@@ -79,6 +84,7 @@ class ListPrice:
             output_tokens=tokens.out,
         )
         usd = usd * more.percent / 100 + (self._usd(web_searches=more.searches) if more.searches else 0)
+        usd = usd * self.percent / 100
         return math.ceil(usd * NANO * (100 + MARGIN_PERCENT * bool(self.assumption)) / 100)
 
     def _usd(self, **usage: int) -> Decimal:
@@ -109,22 +115,45 @@ def price_of(role: Role) -> Price | None:
         into, written = Decimal(options["price_in"]), options.get("price_cache_write")
         cached, out = Decimal(options.get("price_cached", into)), Decimal(options["price_out"])
         return OwnPrice(into, cached, out, None if written is None else Decimal(written))
+    if (cloud := cloud_of(role)) is not None:
+        return _cloud_price(cloud, role.model)
     from genai_prices import Usage, calc_price
 
     with suppress(LookupError):
         if server := options.get("base_url"):
             return ListPrice(calc_price(Usage(), role.model, provider_api_url=server).model_price)
         return ListPrice(calc_price(Usage(), role.model, provider_id=role.provider).model_price)
-    if (found := _VENDORS_NAME.search(role.model.lower())) is None:
+    return _price_by_name(role.model)
+
+
+def _cloud_price(cloud: Cloud, model: str) -> ListPrice:
+    """Return the price of a cloud's model or deployment, which is never free."""
+    from genai_prices import Usage, calc_price
+
+    name = next((own for own, other in cloud.overrides.items() if other == model), model)
+    price, region = _price_by_name(name) or dearest_price("anthropic", model), cloud.region_of(model)
+    is_global = cloud.platform is Platform.FOUNDRY or region == "global" or "global.anthropic." in model
+    percent = 100 if is_global else _GOVERNMENT_PERCENT if region.startswith("us-gov") else _REGIONAL_PERCENT
+    if cloud.platform is Platform.BEDROCK and percent != _GOVERNMENT_PERCENT:
+        with suppress(LookupError):  # AWS's list has the regional prices, and dearer ones for old models
+            price, percent = ListPrice(calc_price(Usage(), model, provider_id="aws").model_price), 100
+    return replace(price, percent=percent * (2 if cloud.is_priority else 1))
+
+
+def _price_by_name(model: str) -> ListPrice | None:
+    """Return the price of the vendor's model that a name contains, or of its family."""
+    from genai_prices import Usage, calc_price
+
+    if (found := _VENDORS_NAME.search(model.lower())) is None:
         return None
     name, vendor = found[0], _VENDORS[found[1]]
     with suppress(LookupError):
         return ListPrice(calc_price(Usage(), name, provider_id=vendor).model_price)
-    family = [model for model in _models_of(vendor) if _family(model.id) == _family(name)]
+    family = [one for one in _models_of(vendor) if _family(one.id) == _family(name)]
     if not family:
-        return dearest_price(vendor, role.model)
-    newest = max(_version(model.id) for model in family)
-    return _dearest((model for model in family if _version(model.id) == newest), role.model)
+        return dearest_price(vendor, model)
+    newest = max(_version(one.id) for one in family)
+    return _dearest((one for one in family if _version(one.id) == newest), model)
 
 
 def budget_price(role: Role) -> Price:

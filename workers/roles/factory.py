@@ -9,6 +9,7 @@ import shlex
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from importlib.metadata import entry_points
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,7 @@ from codeconvoy.schemas.roles import CODING_AGENT, Role, RoleKind
 from codeconvoy.workers.agents.codemod.agents import make_agent as codemod_agent
 from codeconvoy.workers.agents.coding.program import OWN_OPTIONS, AgentProgram, model_of, program_of
 from codeconvoy.workers.agents.coding.program_check import check_program
+from codeconvoy.workers.agents.coding.subscriptions import subscription_of
 from codeconvoy.workers.agents.command_agent import CommandAgent
 from codeconvoy.workers.agents.contract import Agent
 from codeconvoy.workers.agents.model.agent import ModelAgent, ignore_flaw, ignore_prompt
@@ -103,10 +105,8 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
         reason = "a coding agent plans, edits, reviews or tests, and has no further providers"
         raise BadInput(f"roles.{role.name}.{field}", reason, f"Leave {field} out, or use another provider")
     program = program_of(role)
-    if setting := role.options.get("unsupported"):  # see `Account`
-        reason = f"the worker can't reach the model as {program.preset.title} does: it is set up by {setting}"
-        remedy = "Set the role's options base_url and key to a server with the vendor's API"
-        raise BadInput(f"roles.{role.name}.options.base_url", reason, remedy)
+    _check_supported(role, program.preset.title)
+    program = replace(program, subscription=subscription_of(role, credentials))
     model = program.model
     known = _OPENAI_OPTIONS if model.provider == "openai" else _MODEL_OPTIONS
     _check_options(role, {**known, **OWN_OPTIONS, "wait_seconds": _NUMBER})
@@ -117,6 +117,13 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
     return program, agent_access(role, credentials).secret
 
 
+def _check_supported(role: Role, program: str) -> None:
+    if refusal := role.options.get("unsupported"):  # see `Account`
+        setting, _, remedy = refusal.rpartition("\n")
+        reason = f"the worker can't reach the model as {program} does: it is set up by {setting}"
+        raise BadInput(f"roles.{role.name}.options.base_url", reason, remedy)
+
+
 def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
     """Return how the worker reaches the model of a coding agent's role.
 
@@ -124,7 +131,7 @@ def agent_access(role: Role, credentials: Credentials) -> ServerAccess:
         BadInput: the key is missing, or can't be sent.
     """
     model = model_of(role)
-    if model is role:  # a program of the user's own, or one with a login: it gets no key
+    if model is role:  # a program of the user's own, or one with a subscription: it gets no key
         return ServerAccess(url_of(program_of(role).model))
     try:
         return access_of(model, credentials)
@@ -215,6 +222,7 @@ _FLAG = (r"true|false", "Use true or false")
 _MODEL_OPTIONS: Mapping[str, tuple[str, str]] = {
     "base_url": (r"https?://[^\s/]+\S*", "Give a URL that starts with http:// or https://"),
     "key": _TEXT,
+    "cloud": _TEXT,
     "headers": _TEXT,
     "breaker_failures": _COUNT,
     "breaker_seconds": _NUMBER,
@@ -263,7 +271,7 @@ def _check_options(role: Role, known: Mapping[str, tuple[str, str]]) -> None:
     for name, value in role.options.items():
         field = f"roles.{role.name}.options.{name}"
         if name not in known:
-            options = ", ".join(sorted(known))
+            options = ", ".join(sorted(known.keys() - {"cloud"}))
             raise BadInput(
                 field,
                 f"{name!r} is no option of the provider {role.provider!r}",
@@ -290,7 +298,7 @@ def _openai(role: Role, credentials: Credentials) -> "OpenAIProvider":
     return OpenAIProvider(
         access.secret,
         base_url=access.url,
-        headers=access.headers,
+        access=access,
         api="chat" if api == "chat" else "responses",
         idle_seconds=_idle_seconds(role),
     )
@@ -303,7 +311,7 @@ def _anthropic(role: Role, credentials: Credentials) -> "AnthropicProvider":
     return AnthropicProvider(
         access.secret,
         base_url=access.url.removesuffix(VERSIONS[role.provider]),
-        headers=access.headers,
+        access=access,
         idle_seconds=_idle_seconds(role),
     )
 
@@ -314,12 +322,19 @@ def _idle_seconds(role: Role) -> float:
 
 def _access(role: Role, credentials: Credentials, known: Mapping[str, tuple[str, str]]) -> ServerAccess:
     """Return how the server of a model's role is reached, once its options and model are there."""
+    _check_supported(role, "Claude Code")
     _check_options(role, known)
     check_prices(role)
     if not role.model:
         remedy = f"Set model under [roles.{role.name}] or [defaults] in the roles file"
         raise BadInput(f"roles.{role.name}.model", f"the provider {role.provider!r} needs a model", remedy)
-    return access_of(role, credentials)
+    access = access_of(role, credentials)
+    cloud = access.cloud
+    is_aws = cloud and cloud.platform.is_aws and role.options["base_url"] == cloud.address(cloud.region)
+    if is_aws and role.model.startswith("claude-"):
+        remedy = 'Use the id that Bedrock lists, or set the option key = "anthropic" to call Anthropic'
+        raise BadInput(f"roles.{role.name}.model", f"Amazon Bedrock has no model {role.model!r}", remedy)
+    return access
 
 
 def _argv(role: Role) -> Sequence[str]:

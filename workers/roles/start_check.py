@@ -14,6 +14,7 @@ from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure, key_variable, server_of
 from codeconvoy.workers.llm.providers.model_lookup import look_up
+from codeconvoy.workers.llm.providers.server_auth import NO_CREDENTIALS
 from codeconvoy.workers.llm.providers.servers import access_of
 
 SECONDS = 5.0
@@ -77,13 +78,17 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
     if failed is None:
         return ModelCheck(server)
     skip = "check_at_start = false leaves this check out"
+    if failed.code == NO_CREDENTIALS:
+        reason, _, remedy = failed.cause.rpartition(". ")
+        return ModelCheck(server, BadInput(f"{place}.provider", reason, remedy))
     # A key that may call models, but not list them, is enough for a coding agent.
-    if failed.failure is Failure.KEY and (role.model or failed.status != 403):
+    if failed.failure is Failure.KEY or (role.model and failed.status == 403):
         key = role.options.get("key", role.provider)
         remedy = (
             f"Correct the key {key!r} ({key_variable(key)}), or give it the right to read models ({skip})"
         )
-        return ModelCheck(server, BadInput(f"{place}.provider", failed.reason, remedy))
+        cause = "" if failed.failure is Failure.KEY else "the key is not accepted for reading models: "
+        return ModelCheck(server, BadInput(f"{place}.provider", cause + failed.reason, remedy))
     if _is_unknown_model(role, failed):
         reason = f"the server of {role.provider!r} has no model {role.model!r}"
         return ModelCheck(server, BadInput(f"{place}.model", reason, f"Name one that it has ({skip})"))

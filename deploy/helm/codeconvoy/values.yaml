@@ -71,6 +71,7 @@ defaults:
     allowPrivilegeEscalation: false
     readOnlyRootFilesystem: true
     capabilities: { drop: [ALL] }
+  # A worker can get the identity of a cloud through it: see docs/guides/clouds.md.
   serviceAccountName: ""
   priorityClassName: ""
   runtimeClassName: ""

@@ -18,7 +18,6 @@ from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION
 from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS
 from codeconvoy.workers.llm.provider import Call, CallFailed, Credentials, Failure, Message, server_of
@@ -128,13 +127,13 @@ def _can_call(role: Role) -> bool:
         return True
     api = model_of(role).provider
     if api == "anthropic":
-        return "-" in role.model and role.options.get("key") != SUBSCRIPTION
+        return "-" in role.model
     return api == "openai" and bool(role.model)
 
 
 async def _call(role: Role, credentials: Credentials) -> Finding:
     # A coding agent's role has further options, which its model's provider does not know.
-    names = ("base_url", "key", "headers", *(("api",) if role.provider == "openai" else ()))
+    names = ("base_url", "key", "cloud", "headers", *(("api",) if role.provider == "openai" else ()))
     options = {name: role.options[name] for name in names if name in role.options}
     provider, server = open_provider(replace(role, options=options), credentials), server_of(role)
     adapting = AdaptingProvider(provider, server, LocalCells[Dialect](time.monotonic), role.options)

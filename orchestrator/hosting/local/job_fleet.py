@@ -34,6 +34,7 @@ from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.agents.coding.subscriptions import NOTICE
 
 MOCK_WARNING = (
     "Warning: this job runs on a mock broker, which forgets everything when it stops. "
@@ -172,6 +173,8 @@ async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = Fals
         if presence.servers:
             source = "" if is_own_fleet or name in running else " (by the settings here; no worker runs yet)"
             yield f"Role {name} calls {', then '.join(presence.servers)}{source}"
+        if presence.is_subscription:
+            yield f"Note on role {name}: {NOTICE}"
         for assumption in presence.assumptions if limits_money(spec.budget) else ():
             yield f"Note: {assumption}. Set the options price_in and price_out of role {name}"
 

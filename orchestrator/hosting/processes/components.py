@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.agents.coding.subscriptions import check_subscription
 from codeconvoy.workers.backoff import pause_after, sleep_unless
 from codeconvoy.workers.detector.conflict_detector import Detector
 from codeconvoy.workers.detector.gate_metrics import GateMetrics
@@ -169,6 +170,7 @@ class ComponentMaker:
         fleet, agent_id = self._fleet, f"{role}/{self._instance}"
         if declared is not None:
             # Raises now what is wrong with the role.
+            check_subscription(declared, is_own_machine=fleet.settings.own_machine)
             await asyncio.to_thread(check_role, declared, fleet.credentials)
             await _check_models(declared, fleet)
         chain, pause = self._chain(agent_id), Pause()

@@ -34,6 +34,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.agents.coding.subscriptions import warn_of_login
 
 _START_UNCHECKED = "Start the agents anyway, and land their changes unchecked until the check passes?"
 
@@ -125,6 +126,7 @@ def checked_preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
         stderr().print(f"Warning: {plain(warning)}", soft_wrap=True)
     credentials = credentials_of(settings, known, os.environ)
     for name in roles_asked(looked.spec):
+        warn_of_login(known[name])
         try:
             check_declared(known[name], credentials)
         except BadInput as bad:

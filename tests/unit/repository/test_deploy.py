@@ -68,9 +68,9 @@ def test_every_command_is_one(name: str) -> None:
 
 def test_every_variable_is_a_setting() -> None:
     set_here = {key for service in processes().values() for key in service["environment"]}
-    assert (
-        set_here - {key for key in processes()["git"]["environment"] if "CONVOY_" not in key} <= variables()
-    )
+    of_forges = {key for key in processes()["git"]["environment"] if "CONVOY_" not in key}
+    of_clouds = r"CLAUDE_CODE_USE_|AWS_|AZURE_|CLOUD_ML_|ANTHROPIC_(BEDROCK|VERTEX|FOUNDRY|.*MODEL)"
+    assert {name for name in set_here - of_forges if not re.match(of_clouds, name)} <= variables()
     assert {"CONVOY_KAFKA", "CONVOY_REDIS", "CONVOY_PREFIX", "CONVOY_PARTITIONS"} <= set_here
 
 
@@ -118,7 +118,11 @@ def test_an_agent_is_in_the_image_and_gets_only_its_own_key(role: str) -> None:
     packages = json.loads((DEPLOY / "agents" / "package.json").read_text())["dependencies"]
     assert presets()[role].install.split()[-1] in packages
     foreign = {name for name in processes()[role]["environment"] if not name.startswith("CONVOY_")}
-    assert f"{AGENTS[role]}API_KEY" in foreign and all(name.startswith(AGENTS[role]) for name in foreign)
+    clouds = (
+        ("CLAUDE_CODE_USE_", "AWS_", "CLOUD_ML_", "AZURE_") if role == "claude-code" else ("AZURE_OPENAI_",)
+    )
+    assert f"{AGENTS[role]}API_KEY" in foreign
+    assert all(name.startswith((AGENTS[role], *clouds)) for name in foreign)
 
 
 def test_a_container_is_killed_only_after_its_handover() -> None:

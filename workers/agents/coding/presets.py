@@ -32,6 +32,8 @@ class Login(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The command that logs in."""
     token: str
     """The variable for the token that the vendor offers for unattended use."""
+    servers: tuple[str, ...]
+    """The URLs that the program calls with that token."""
     remedy: str
     """How a user without a key sets up a subscription."""
 

@@ -19,7 +19,7 @@ from codeconvoy.workers.llm.prompt_store import EntryKind
 MAX_STEP_CHARS = 200
 MAX_SUMMARY_CHARS = 2_000
 PREAMBLE_LINES = 5
-MAX_DOLLARS = 1e6
+MAX_DOLLARS, MAX_TOKENS = 1e6, 2**40
 """No session costs so much: then it is no cost."""
 ANSWER_MARK = re.compile(rf"^[ #*_`]*{ANSWER}[*_`]*(?::|\s*$)", re.MULTILINE)
 """Models like to write it in bold, or as a heading."""
@@ -48,7 +48,9 @@ class EventPaths(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     denied: str = ""
     """The files and commands that the program was not allowed to use."""
     cost: str = ""
-    """The cost of the session so far, in dollars."""
+    """The cost of the session so far, in dollars. It also applies to the lines of a stored session."""
+    tokens: str = ""
+    """Likewise its input tokens, the cached ones among them, and its output tokens, as a list."""
     text: str = ""
     """A message of the agent, for the transcript. Default: `summary`."""
     output: str = ""
@@ -67,6 +69,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     failure: str = ""
     denied: tuple[str, ...] = ()
     cost_usd: float = 0.0
+    tokens: tuple[int, int, int] = (0, 0, 0)
     events: int = 0
     is_piece: bool = False
     """The last event was a piece of the summary, and more may follow."""
@@ -127,6 +130,16 @@ def progress_after(before: Progress, line: bytes, paths: EventPaths | None) -> P
         return before
 
 
+def stored_cost(session: bytes, paths: EventPaths | None) -> Progress:
+    """Return the last cost and tokens that a stored session holds."""
+    if paths is not None and paths.tokens:
+        counting = EventPaths(cost=paths.cost, tokens=paths.tokens)
+        for line in reversed(session.splitlines()):
+            if any((found := progress_after(Progress(), line, counting)).tokens):
+                return found
+    return Progress()
+
+
 def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> Progress:
     found = {name: _search(path, event) for name, path in msgspec.structs.asdict(paths).items() if path}
     piece = _encodable(str(found.get("piece") or ""))
@@ -141,6 +154,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
         failure=_text(found.get("failure"))[:MAX_SUMMARY_CHARS] or before.failure,
         denied=before.denied + tuple(map(_text, found.get("denied") or ())),
         cost_usd=_dollars(found.get("cost")) or before.cost_usd,
+        tokens=_tokens(found.get("tokens")) or before.tokens,
         limit_ends=ends if isinstance(ends := found.get("limit_ends"), int) and ends else before.limit_ends,
         events=before.events + 1,
         is_piece=bool(piece),
@@ -191,6 +205,13 @@ def _text(value: object) -> str:
 def _encodable(text: str) -> str:
     """Return the text without half characters: JSON can hold them, and no store takes them."""
     return text.encode("utf-8", "replace").decode()
+
+
+def _tokens(value: object) -> tuple[int, int, int] | None:
+    match value:
+        case [int(into), int(cached), int(out)] if all(0 <= one < MAX_TOKENS for one in (into, cached, out)):
+            return (into, cached, out) if into else None
+    return None
 
 
 def _dollars(value: object) -> float:

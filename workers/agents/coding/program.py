@@ -7,12 +7,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-import msgspec
-
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.configured_accounts import SUBSCRIPTION
+from codeconvoy.workers.agents.coding.cloud_preset import for_cloud
 from codeconvoy.workers.agents.coding.presets import Preset, preset_of, presets
+from codeconvoy.workers.agents.coding.subscriptions import Subscription, uses_subscription
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.toolchains.programs import (
     SYSTEM,
@@ -20,6 +19,7 @@ from codeconvoy.workers.isolation.toolchains.programs import (
     installation_of,
     interpreter_of,
 )
+from codeconvoy.workers.llm.clouds.cloud import cloud_of
 
 MEGABYTE = 1024**2
 OWN_OPTIONS: Mapping[str, tuple[str, str]] = {
@@ -50,6 +50,8 @@ class AgentProgram:
     """The role as its model's provider does it: what the agent's calls are made by."""
     login: Path | None = None
     """The directory with the login of a subscription, with which it reaches its model past the worker."""
+    subscription: Subscription | None = None
+    """Set if the agent calls its vendor itself, with a token or a login."""
     has_internet: bool = False
     memory_bytes: int = FOR_CHECKOUTS.memory_bytes
     processes: int = FOR_CHECKOUTS.processes
@@ -100,10 +102,8 @@ def model_of(role: Role) -> Role:
         BadInput: there is no such preset.
     """
     options = role.options
-    calls_model = (
-        role.provider == CODING_AGENT and options.keys() & {"preset", "key"} and "login" not in options
-    )
-    return _with_api(role, _preset(role)) if calls_model else role
+    calls_model = role.provider == CODING_AGENT and options.keys() & {"preset", "key"}
+    return _with_api(role, _preset(role)) if calls_model and not uses_subscription(role) else role
 
 
 def _login_of(role: Role, preset: Preset) -> Path | None:
@@ -131,11 +131,8 @@ def _preset(role: Role) -> Preset:
     options = role.options
     argv = shlex.split(options.get("argv", ""))
     preset = preset_of(options.get("preset", ""), argv, f"roles.{role.name}.options")
-    if options.get("key") != SUBSCRIPTION or preset.login is None:
-        return preset
-    # With the placeholder in this variable, the program makes the requests of a subscription.
-    others = {name: value for name, value in preset.environment.items() if value != "{key}"}
-    return msgspec.structs.replace(preset, environment={**others, preset.login.token: "{key}"})
+    cloud = cloud_of(role)
+    return for_cloud(preset, cloud) if cloud and options.get("preset") == "claude-code" else preset
 
 
 def _with_api(role: Role, preset: Preset) -> Role:

@@ -1,5 +1,7 @@
 """Runs a coding agent in its sandbox, turn by turn, until the caller accepts its work."""
 
+import asyncio
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -16,10 +18,11 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.presets import Preset, PresetValues, start_of
-from codeconvoy.workers.agents.coding.printed_events import Progress
+from codeconvoy.workers.agents.coding.printed_events import Progress, stored_cost
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.agents.coding.progress import Activity, RedisActivities
 from codeconvoy.workers.agents.coding.refusals import Refusals
+from codeconvoy.workers.agents.coding.reported_cost import ReportedCost
 from codeconvoy.workers.agents.coding.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.agents.size_limits import patch_hint
 from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
@@ -64,7 +67,7 @@ class AgentRun:
     calls: AgentCalls
     activities: RedisActivities
     url: str = ""
-    """The address of the model proxy; empty if the agent uses a login instead."""
+    """The address of the model proxy; empty if the agent uses a subscription instead."""
     variables: Mapping[str, str] = field(default_factory=dict)
     """Extra environment variables for the agent."""
     conflicts: Mapping[str, str] = field(default_factory=dict)
@@ -85,7 +88,7 @@ class AgentRun:
     """The folders that the fleet writes to on this machine. A full disk there must not end the agent."""
     _interrupts: int = 0
     _was_nudged: bool = False
-    _reported_usd: float = 0.0
+    _reported: ReportedCost = field(default_factory=ReportedCost)
 
     async def complete(
         self,
@@ -119,35 +122,22 @@ class AgentRun:
 
     @property
     def usage(self) -> Usage | None:
-        """The cost that the proxy has counted. With a login, the cost that the program has reported."""
-        if self.calls.spent or not self._reported_usd:
-            return self.calls.spent
-        model = self.program.model
-        return Usage(
-            provider=model.provider,
-            model=model.model,
-            tokens_in=0,
-            tokens_cached=0,
-            tokens_out=0,
-            cost_usd=self._reported_usd,
-            prompt_sha256="",
-        )
+        """The cost that the proxy has counted. With a subscription, the cost that the program reports."""
+        return self.calls.spent or self._reported.usage
 
     def restore_session(self, session: AgentSession) -> None:
         """Continue a stored conversation."""
         with Directory(self.sandbox.home) as home:
             home.write(session.path, session.content)
         self.session_id = session.session_id
+        if not self.url:
+            self._reported.resume(
+                session.session_id, stored_cost(session.content, self.program.preset.events)
+            )
 
     def read_session(self, known: Mapping[str, bytes]) -> AgentSession | None:
         """Return the conversation with the agent's `known` files; None if there is none to store."""
-        pattern = self.program.preset.session
-        if not self.session_id or not pattern:
-            return None
-        found = sorted(self.sandbox.home.glob(pattern.replace("{session}", self.session_id)))
-        path = str(found[-1].relative_to(self.sandbox.home)) if found else ""
-        with Directory(self.sandbox.home) as home:
-            content = home.read(path, MAX_SESSION_BYTES + 1) if path else None
+        path, content = self._session_file()
         if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
             return None
         if any(map(self.checkout.secrets.holds_secret, (content, *known.values()))):
@@ -155,22 +145,46 @@ class AgentRun:
         files = tuple(Carried(path=name, content=text) for name, text in known.items())
         return AgentSession(session_id=self.session_id, path=path, content=content, known=files)
 
+    def _session_file(self) -> tuple[str, bytes | None]:
+        """Return the path of the conversation in the agent's home, and its content if it exists."""
+        pattern = self.program.preset.session
+        if not self.session_id or not pattern:
+            return "", None
+        found = sorted(self.sandbox.home.glob(pattern.replace("{session}", self.session_id)))
+        path = str(found[-1].relative_to(self.sandbox.home)) if found else ""
+        with Directory(self.sandbox.home) as home:
+            return path, home.read(path, MAX_SESSION_BYTES + 1) if path else None
+
+    async def _watch(self, description: str, message: str, news: Update | None) -> tuple[AgentTurn, Ended]:
+        """Run the program once. With a subscription, check the budget before, and book the cost after."""
+        if self.program.subscription:
+            await self.calls.check_budget(self.usage)
+        turn, stdin = await self._start(description, message, news)
+        self.has_started, began = True, time.monotonic()
+        try:
+            return turn, await turn.run(stdin)
+        finally:
+            # The draft of a stopped turn needs its conversation. Before any step, that may lack the goal.
+            if turn.progress.step:
+                self.session_id = turn.progress.session or self.session_id
+            if self.program.subscription:
+                await self._book(turn.progress, time.monotonic() - began)
+
+    async def _book(self, report: Progress, seconds: float) -> None:
+        session = report.session or self.session_id
+        if not (report.cost_usd or any(report.tokens)):  # it was stopped before its last event
+            stored = self._session_file()[1] or b""
+            report = await asyncio.to_thread(stored_cost, stored, self.program.preset.events)
+        await self.calls.book(*self._reported.add(self.program.model, session, report, seconds))
+
     async def _run_turn(self, description: str, message: str, news: Update | None) -> Ended:
         """Run the program until it ends by itself. If a message interrupts it, resume it with that."""
         program = self.program
         while True:
-            turn, stdin = await self._start(description, message, news)
-            self.has_started = True
-            try:
-                ended = await turn.run(stdin)
-            finally:
-                # The draft of a stopped turn needs its conversation. Before any step, that may lack the goal.
-                if turn.progress.step:
-                    self.session_id = turn.progress.session or self.session_id
+            turn, ended = await self._watch(description, message, news)
             self.session_id = ended.progress.session or self.session_id
             self.summary = ended.progress.summary or self.summary
             self.answer = ended.progress.answer.strip() or self.answer
-            self._reported_usd = ended.progress.cost_usd or self._reported_usd
             if not self.url and (failure := failure_of(program.preset, ended)):
                 await self.calls.note_own_failure(failure.reason, ended.progress.limit_ends)
             if self.calls.failure is not None:

@@ -15,7 +15,7 @@ import tomli_w
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Mode
-from codeconvoy.workers.agents.coding.configured_accounts import read_settings
+from codeconvoy.workers.agents.coding.agent_settings import read_settings
 from codeconvoy.workers.agents.coding.presets import Login, Personal
 from codeconvoy.workers.agents.coding.program import AgentProgram
 from codeconvoy.workers.isolation.sandbox.directory import Directory

@@ -17,6 +17,7 @@ from codeconvoy.workers.isolation.sandbox.downloads import DownloadRules
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.isolation.sandbox.streams import Streams, join
 from codeconvoy.workers.isolation.sandbox.web_proxy import WebProxy
+from codeconvoy.workers.isolation.toolchains.mirrors import WebOrigin
 from codeconvoy.workers.isolation.toolchains.toolchains import CERTIFICATE_VARIABLES
 
 MAX_HEADER_BYTES = 16 * 1024
@@ -30,8 +31,9 @@ _FROM_CACHES = {"UV_OFFLINE": "1", "CARGO_NET_OFFLINE": "true", "npm_config_pref
 class Forwarding:
     """The ways out of a sandbox. Close it before the sandbox."""
 
-    def __init__(self, sandbox: Sandbox) -> None:
-        """Nothing is let through yet."""
+    def __init__(self, sandbox: Sandbox, vendors: Collection[str] = ()) -> None:
+        """Nothing is let through yet. `vendors` are the URLs of model servers that an agent calls itself."""
+        self._vendors = tuple(map(WebOrigin.of, vendors))
         self._sandbox = sandbox
         self._servers: list[asyncio.Server] = []
         self._connections: set[asyncio.Task[None]] = set()
@@ -74,10 +76,11 @@ class Forwarding:
     async def _start_proxy(self, refused: Collection[str], downloads: DownloadRules | None) -> dict[str, str]:
         web = self._sandbox.toolchains.web
         certificates = await asyncio.to_thread(Certificates, web, decrypts_all=downloads is not None)
-        proxy = WebProxy(web, certificates, refused, self.failures, downloads)
+        proxy = WebProxy(web, certificates, refused, self.failures, downloads, self._vendors)
         port = await self._serve(proxy.serve, self._sandbox.listen(_PROXY_PORT))
         # Programs use no proxy for the loopback, so a mirror there gets the same port inside.
-        for origin in {one.origin.port: one.origin for one in web.mirrors if one.origin.is_local}.values():
+        origins = (*(one.origin for one in web.mirrors), *self._vendors)
+        for origin in {one.port: one for one in origins if one.is_local}.values():
             is_decrypted = origin.scheme == "https" and proxy.reads_requests(origin)
             context = certificates.as_server(origin.host) if is_decrypted else None
             await self._serve(partial(proxy.serve_mirror, origin), self._sandbox.listen(origin.port), context)

@@ -51,17 +51,22 @@ class WebProxy:
         refused: Collection[str],
         failures: list[str],
         downloads: DownloadRules | None = None,
+        vendors: Collection[WebOrigin] = (),
     ) -> None:
         """Never reach the `refused` hosts, and append the first reasons of failed requests to `failures`.
 
         With `downloads`, only requests that these rules allow are sent. Otherwise the whole web is open.
+        Connections to `vendors` are always allowed, and never decrypted.
         """
         self._web, self._certificates, self._refused, self._failures = web, certificates, refused, failures
-        self._downloads = downloads
+        self._downloads, self._vendors = downloads, vendors
 
     def reads_requests(self, origin: WebOrigin) -> bool:
         """Return whether the proxy is the other end of connections to a server, instead of a tunnel."""
-        return self._downloads is not None or self._web.has_login(origin)
+        return self._rules_for(origin) is not None or self._web.has_login(origin)
+
+    def _rules_for(self, origin: WebOrigin) -> DownloadRules | None:
+        return None if origin in self._vendors else self._downloads
 
     async def serve(self, client: Streams) -> None:
         """Serve a connection to the proxy's port."""
@@ -78,10 +83,10 @@ class WebProxy:
             is_plain = plain.port == DEFAULT_PORTS["http"] or any(
                 one.origin == plain for one in self._web.mirrors
             )
-            if is_plain and self.reads_requests(plain):
+            if plain in self._vendors or (is_plain and self.reads_requests(plain)):
                 origin = plain
             # The refusal itself follows inside the connection: few clients show the answer to CONNECT.
-            if self._downloads is not None and (reason := self._downloads.judge_server(origin)):
+            if (rules := self._rules_for(origin)) is not None and (reason := rules.judge_server(origin)):
                 self._note_failure(reason)
             server = None if self.reads_requests(origin) else await self._tunnel(origin)
             client[1].write(b"HTTP/1.1 200 Connected\r\n\r\n")
@@ -106,8 +111,8 @@ class WebProxy:
         if not target.startswith("/") or request.method == b"TRACE":  # its response would echo a login
             raise ValueError(target)
         headers = [(name, value) for name, value in request.headers if name not in _REPLACED]
-        if self._downloads is not None:
-            if reason := self._downloads.judge_request(request.method.decode(), origin, target):
+        if (rules := self._rules_for(origin)) is not None:
+            if reason := rules.judge_request(request.method.decode(), origin, target):
                 await _discard_body(client, dict(headers))
                 as_json = b"json" in dict(headers).get(b"accept", b"") or b"npm-command" in dict(headers)
                 raise _RefusalError(HTTPStatus.FORBIDDEN, reason, as_json=as_json)
@@ -129,12 +134,12 @@ class WebProxy:
                     await server[1].start_tls(self._certificates.as_client, server_hostname=origin.host)
             server[1].write(head)
             # No further request may follow on a connection that has the worker's rights, or was judged once.
-            if login or proxy or self._downloads is not None:
+            if login or proxy or rules is not None:
                 server[1].write(await _read_body(client, dict(headers)))
                 with _reaching(origin):
                     response = await _read_response_head(server)
-                if self._downloads is not None and (location := _LOCATION.match(response)):
-                    self._downloads.allow_redirect(origin, target, location[1].decode("latin-1"))
+                if rules is not None and (location := _LOCATION.match(response)):
+                    rules.allow_redirect(origin, target, location[1].decode("latin-1"))
                 client[1].write(response)
                 await copy_stream(server[0], client[1])
             else:
@@ -144,7 +149,7 @@ class WebProxy:
         """Connect to a server that the sandbox may reach, or to the worker's proxy if that leads there."""
         proxy = self._web.proxy_for(origin)
         address: str | None = origin.host
-        if not self._web.is_mirror(origin):
+        if not (self._web.is_mirror(origin) or origin in self._vendors):
             address = await permitted_address(origin.host, origin.port, self._refused, by_proxy=bool(proxy))
         if address is None:
             remedy = "If it is a mirror, add its URL to CONVOY_SANDBOX_MIRRORS"

@@ -5,7 +5,7 @@ one call is one HTTP request. The API takes neither a temperature nor a seed. Re
 server can do that, so that a silent one is noticed long before the deadline.
 """
 
-from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from typing_extensions import override
@@ -14,8 +14,9 @@ from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Provider, Reply
 from codeconvoy.workers.llm.providers.dialect import BLOCKS, STREAM, WHOLE
 from codeconvoy.workers.llm.providers.exchange import Server, server_name, taken
 from codeconvoy.workers.llm.providers.replies import MessagesReader
+from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
-from codeconvoy.workers.llm.providers.transport import trusted
+from codeconvoy.workers.llm.providers.tls import trusted
 
 API = "https://api.anthropic.com"
 
@@ -31,7 +32,7 @@ class AnthropicProvider(Provider):
         *,
         base_url: str = API,
         idle_seconds: float = IDLE_SECONDS,
-        headers: Mapping[str, str] | None = None,
+        access: ServerAccess | None = None,
     ) -> None:
         """Nothing is sent before the first call.
 
@@ -39,18 +40,21 @@ class AnthropicProvider(Provider):
             key: the secret. It is passed on explicitly, so the SDK looks for no other.
             base_url: without the version and without a slash at the end.
             idle_seconds: a stream that is silent for longer is given up.
-            headers: sent instead of the header with the key (see `access_of`).
+            access: authenticates the requests instead of the key (see `access_of`).
         """
         import anthropic
 
-        access = ServerAccess(base_url, key, headers or key_headers(self.name, key or "none"))
+        access = access or ServerAccess(base_url, key)
+        if not (access.headers or access.renewed or access.cloud):
+            access = replace(access, headers=key_headers(self.name, key or "none"))
+        name = server_name(self.name, base_url, API)
+        auth = ServerAuth(access, name, is_sdk=True)
         http = anthropic.DefaultAsyncHttpxClient(
-            verify=trusted(), event_hooks={"request": [access.authenticate]}
+            verify=trusted(access.tls), auth=auth, event_hooks={"request": [auth.guard_redirect]}
         )
         self._client = anthropic.AsyncAnthropic(
             api_key=key or "none", base_url=base_url, max_retries=0, http_client=http
         )
-        name = server_name(self.name, base_url, API)
         self._server = Server(name, self.name, anthropic, key, idle_seconds)
 
     @override

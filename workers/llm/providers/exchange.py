@@ -141,7 +141,7 @@ class Server:
         except (self.sdk.APIError, ValueError) as error:
             met = failure_of(self.name, self.sdk, error, self.key)
             note_refusals(met, used)
-            raise met from error
+            raise met from (None if met is error.__cause__ else error)
 
     async def _read(self, request: Call, response: httpx2.Response, reader: ReplyReader) -> End:
         """Read to the end of the reply. What comes, or is missing, after its finish reason doesn't matter."""
@@ -235,7 +235,7 @@ def with_usage(failed: CallFailed, request: Call, reader: ReplyReader, last: Doc
 
 def note_refusals(failed: CallFailed, used: Collection[str]) -> None:
     """Note which features of a request its server refuses, if the error is about the request."""
-    if failed.failure not in _NOT_THE_REQUEST:
+    if failed.failure not in _NOT_THE_REQUEST and failed.status != 403:
         failed.refused |= refusals(failed.body, used)
     if failed.failure is Failure.REJECTED and is_limit_too_high(failed.body):
         failed.reason += ". Lower the role's option max_output_tokens"

@@ -29,7 +29,6 @@ NEVER_SENT = frozenset(("ConnectError", "ConnectTimeout", "ProxyError"))
 _BY_STATUS = {
     401: Failure.KEY,
     402: Failure.QUOTA,
-    403: Failure.KEY,
     408: Failure.TIMEOUT,
     409: Failure.SERVER,
     425: Failure.SERVER,
@@ -40,7 +39,7 @@ _BY_STATUS = {
 _BY_CODE = {
     "authentication_error": Failure.KEY,
     "invalid_api_key": Failure.KEY,
-    "permission_error": Failure.KEY,
+    "permission_error": Failure.REJECTED,
     "context_length_exceeded": Failure.REJECTED,
     "invalid_prompt": Failure.REJECTED,
     "invalid_request_error": Failure.REJECTED,
@@ -88,6 +87,8 @@ _AT_ONCE = re.compile(r"\bconcurren|\bparallel requests|\bsimultaneous", re.IGNO
 
 def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> CallFailed:
     """Classify an error that an SDK has raised. `key` is removed from the server's message."""
+    if isinstance(error.__cause__, CallFailed):  # raised by `ServerAuth`
+        return error.__cause__
     if isinstance(error, sdk.APIStatusError):
         response = error.response
         return status_failure(provider, error.status_code, response.headers, error.body, key)

@@ -5,7 +5,8 @@ that one call is one HTTP request. Replies are streamed, if the server can do th
 noticed long before the deadline.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, Literal
 
 from typing_extensions import override
@@ -14,8 +15,9 @@ from codeconvoy.workers.llm.provider import IDLE_SECONDS, Call, Message, Provide
 from codeconvoy.workers.llm.providers.dialect import DEVELOPER, LIMITS, STREAM, SYSTEM, WHOLE
 from codeconvoy.workers.llm.providers.exchange import Server, server_name, taken
 from codeconvoy.workers.llm.providers.replies import Completion, Response
+from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
-from codeconvoy.workers.llm.providers.transport import trusted
+from codeconvoy.workers.llm.providers.tls import trusted
 
 API = "https://api.openai.com/v1"
 _SCHEMA_NAME = "answer"
@@ -33,7 +35,7 @@ class OpenAIProvider(Provider):
         base_url: str = API,
         api: Literal["responses", "chat"] = "responses",
         idle_seconds: float = IDLE_SECONDS,
-        headers: Mapping[str, str] | None = None,
+        access: ServerAccess | None = None,
     ) -> None:
         """Nothing is sent before the first call.
 
@@ -42,19 +44,22 @@ class OpenAIProvider(Provider):
             base_url: with the version, without a slash at the end.
             api: `responses` for OpenAI's own, `chat` for compatible servers.
             idle_seconds: a stream that is silent for longer is given up.
-            headers: sent instead of the header with the key (see `access_of`).
+            access: authenticates the requests instead of the key (see `access_of`).
         """
         import openai
 
         self._api = api
-        access = ServerAccess(base_url, key, headers or key_headers(self.name, key or "none"))
+        access = access or ServerAccess(base_url, key)
+        if not (access.headers or access.renewed or access.cloud):
+            access = replace(access, headers=key_headers(self.name, key or "none"))
+        name = server_name(self.name, base_url, API)
+        auth = ServerAuth(access, name, is_sdk=True)
         http = openai.DefaultAsyncHttpxClient(
-            verify=trusted(), event_hooks={"request": [access.authenticate]}
+            verify=trusted(access.tls), auth=auth, event_hooks={"request": [auth.guard_redirect]}
         )
         self._client = openai.AsyncOpenAI(
             api_key=key or "none", base_url=base_url, max_retries=0, http_client=http
         )
-        name = server_name(self.name, base_url, API)
         self._server = Server(name, self.name, openai, key, idle_seconds)
 
     @override

@@ -7,29 +7,38 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+
+import msgspec
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.clouds.cloud import TITLES, Cloud, Platform, cloud_of
+from codeconvoy.workers.llm.clouds.credentials import RenewedCredentials, TokenSource, check_extra
+from codeconvoy.workers.llm.clouds.routes import has_own_routes
 from codeconvoy.workers.llm.provider import Credentials, key_variable
-
-if TYPE_CHECKING:  # every command imports this module, and few need an HTTP client
-    import httpx2
+from codeconvoy.workers.llm.providers.tls import DEFAULT_TLS, Tls, trusted
 
 VERSIONS: Mapping[str, str] = {"anthropic": "/v1", "openai": "/v1", "gemini": "/v1beta"}
 """The first part of all paths, by provider."""
 NO_KEY = "none"
 """The value of the option `key` with which no key is sent."""
+SUBSCRIPTIONS = ("$CLAUDE_CODE_OAUTH_TOKEN", "$CODEX_ACCESS_TOKEN")
+"""The names of the accounts whose token only the vendor's own program may send."""
 _URLS = {
     "anthropic": "https://api.anthropic.com/v1",
     "openai": "https://api.openai.com/v1",
     "gemini": "https://generativelanguage.googleapis.com/v1beta",
 }
 _HEADER = re.compile(r"([\w!#$%&'*+.^`|~-]+) *:[ \t]*([ -~]*)", re.ASCII)
-_SDK_HEADERS = re.compile(
-    r"host|accept.*|content-.*|connection|user-agent|x-stainless-.*|anthropic-version|openai-(organization|project)"
-)
+
+
+class _Connection(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The further settings of an account, as one of the `Credentials`: each may hold a secret."""
+
+    query: Mapping[str, str] = {}
+    source: TokenSource | None = None
+    tls: Tls = DEFAULT_TLS
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +55,23 @@ class Account:
     headers: str = field(default="", repr=False)
     """Lines of `Name: value`."""
     unsupported: str = ""
-    """A setting that selects a way to the model which the proxy does not have."""
+    """A setting that selects a way to the model which the worker lacks, and in a last line the remedy."""
+    query: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Parameters of every request, such as Azure's `api-version`."""
+    source: TokenSource | None = field(default=None, repr=False)
+    """The source of credentials that expire."""
+    tls: Tls = field(default=DEFAULT_TLS, repr=False)
+    cloud: Cloud | None = None
+    model: str = ""
+    """The deployment for roles that name no model."""
 
     @property
     def credentials(self) -> Credentials:
         """The secrets that are set, under the names by which `access_of` finds them."""
         named = {self.name: self.key, f"{self.name}:token": self.token, f"{self.name}:headers": self.headers}
+        connection = _Connection(query=self.query, source=self.source, tls=self.tls)
+        if connection != _Connection():
+            named[f"{self.name}:connection"] = msgspec.json.encode(connection).decode()
         # A secret from a file ends with a newline.
         return {name: secret.strip() for name, secret in named.items() if secret}
 
@@ -66,34 +86,35 @@ class ServerAccess:
     """The key or token; empty if the server needs none."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """Sent with every request, by lower-case name. They hold the secret."""
-
-    async def authenticate(self, request: "httpx2.Request") -> None:
-        """Replace the credentials in an SDK's request by these.
-
-        The SDKs add headers from environment variables that may be meant for another server, and take keys
-        along when they follow a redirect.
-        """
-        headers, basic = dict(self.headers), request.headers.get("authorization", "")
-        if "@" in urlsplit(self.url).netloc and basic.startswith("Basic "):
-            headers.pop("x-api-key", None)  # as in the SDKs, a password in the URL replaces the key
-            headers["authorization"] = basic
-        for name in [name for name in request.headers if not _SDK_HEADERS.fullmatch(name)]:
-            del request.headers[name]
-        if is_same_server(str(request.url), self.url):
-            request.headers.update(headers)
+    query: Mapping[str, str] = field(default_factory=dict, repr=False)
+    renewed: RenewedCredentials | None = field(default=None, repr=False)
+    token_headers: tuple[str, ...] = ()
+    """The headers that get a renewed token, besides `authorization`."""
+    tls: Tls = field(default=DEFAULT_TLS, repr=False)
+    cloud: Cloud | None = None
 
 
 def access_of(role: Role, credentials: Credentials) -> ServerAccess:
     """Return how the server of a model's role is reached. A server with a `base_url` may need no key.
 
     Raises:
-        BadInput: the key is missing, or a key or header can't be sent over HTTP.
+        BadInput: the key is missing, a key or header can't be sent over HTTP, or a library is missing.
     """
     name, place = role.options.get("key", role.provider), f"roles.{role.name}"
     key, token, lines = (credentials.get(f"{name}{part}", "") for part in ("", ":token", ":headers"))
     remedy = f"Set the key {name!r} where this process starts ({key_variable(name)})"
-    needs_key = name != NO_KEY and ("key" in role.options or "base_url" not in role.options)
-    if needs_key and not (key or token or lines):
+    if name in SUBSCRIPTIONS:
+        reason = "a subscription's token is only for its vendor's coding agent"
+        raise BadInput(f"{place}.options.key", reason, "Use an API key or a cloud account")
+    connection = msgspec.json.decode(credentials.get(f"{name}:connection", "{}"), type=_Connection)
+    source, cloud = connection.source, cloud_of(role)
+    _check_libraries(cloud, source, f"{place}.provider")
+    if connection.tls.certificate:
+        trusted(connection.tls)
+    # The agents' own settings may name a server that takes no key.
+    is_keyless = name == NO_KEY or ("base_url" in role.options and name.startswith(("$", "~")))
+    needs_key = not is_keyless and ("key" in role.options or "base_url" not in role.options)
+    if needs_key and not (key or token or lines or source):
         raise BadInput(f"{place}.provider", f"there is no key {name!r} for {role.provider!r}", remedy)
     if not re.fullmatch(r"[!-~]*", key + token):  # the HTTP client would quote it in its error
         reason = f"the key {name!r} has characters that no key has, such as spaces or typographic quotes"
@@ -104,7 +125,26 @@ def access_of(role: Role, credentials: Credentials) -> ServerAccess:
         **_parse_headers(lines.splitlines(), key_variable(name, "CUSTOM_HEADERS")),
         **_parse_headers(_listed(role.options.get("headers", "")), f"{place}.options.headers"),
     }
-    return ServerAccess(url_of(role), token or key, headers)
+    return ServerAccess(
+        url_of(role),
+        token or key,
+        headers,
+        query=connection.query,
+        renewed=RenewedCredentials(source) if source else None,
+        # Claude Code sends the key of `apiKeyHelper` in both headers.
+        token_headers=("x-api-key",)
+        if source and not source.library and role.provider == "anthropic"
+        else (),
+        tls=connection.tls,
+        cloud=cloud,
+    )
+
+
+def _check_libraries(cloud: Cloud | None, source: TokenSource | None, place: str) -> None:
+    if cloud is not None and cloud.platform is Platform.BEDROCK:  # its streams need it, even with an API key
+        check_extra("aws", place, TITLES[cloud.platform])
+    elif cloud is not None and source is not None and source.library:
+        check_extra(source.library, place, TITLES[cloud.platform])
 
 
 def _listed(option: str) -> list[str]:
@@ -129,6 +169,8 @@ def url_of(role: Role) -> str:
     """Return the address of a role's server, with the version of its API."""
     url = role.options.get("base_url", _URLS[role.provider]).rstrip("/")
     version = VERSIONS[role.provider]
+    if (cloud := cloud_of(role)) is not None and has_own_routes(cloud.platform):
+        return url + version  # even if it ends so already: `ServerAuth` replaces this one
     return url if role.provider == "openai" or url.endswith(version) else url + version
 
 

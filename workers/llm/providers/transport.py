@@ -1,10 +1,8 @@
 """The HTTP transport of every request to a model server: of the SDKs, the proxy and the startup check."""
 
 import asyncio
-import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from functools import cache
 
 import httpx2
 import msgspec
@@ -14,12 +12,6 @@ from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.providers.http_errors import connection_failure
 
 CONNECT_SECONDS = 10.0
-
-
-@cache
-def trusted() -> ssl.SSLContext:
-    """Return httpx's default TLS context. Loading it takes 0.1 s, so all clients of a process share it."""
-    return httpx2.create_ssl_context()
 
 
 def timeout_of(idle_seconds: float | None) -> httpx2.Timeout:

@@ -12,10 +12,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from codeconvoy.schemas.budget import has_cap
+from codeconvoy.schemas.budget import Amounts, has_cap
 from codeconvoy.schemas.errors import AgentError, BadInput, BusError, OverBudget, Paused, Unavailable
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
+from codeconvoy.workers.llm.clouds.cloud import Platform
+from codeconvoy.workers.llm.clouds.routes import from_cloud
 from codeconvoy.workers.llm.provider import Call, Forwarded, Origin, Reply, server_of
 from codeconvoy.workers.llm.providers.context_window import context_window
 from codeconvoy.workers.llm.providers.usage_limits import reported_limit_seconds
@@ -118,13 +120,26 @@ class AgentCalls:
             models, cause = self._models, self._models.redact(failure)[:MAX_CAUSE_CHARS]
             self.failure = await models.usage_limits.note(models.role, seconds, cause)
 
+    async def check_budget(self, reported: Usage | None) -> None:
+        """Raise `AgentError` if nothing is left for an agent that calls its vendor directly."""
+        self._check_task_limit(reported)
+        await self._models.budgets.check(self._origin)
+
+    def _check_task_limit(self, spent: Usage | None) -> None:
+        if spent is not None and 0 < self._origin.budget.task_usd <= spent.cost_usd:
+            raise AgentError("the task has reached its limit of cost", retryable=True)
+
+    async def book(self, spent: Amounts, assumption: str) -> None:
+        """Add to the job's budget what an agent that calls its vendor directly has reported."""
+        await self._models.budgets.book(self._origin, spent, assumption)
+
     async def answer(self, http: "web.Request") -> "web.StreamResponse":
         """Answer one HTTP request.
 
         If its agent hangs up, the reply is received all the same: so it is known what it costs, and an agent
         that asks again gets it.
         """
-        receiver = HttpReceiver(http)
+        receiver = HttpReceiver(http, is_bedrock=self._models.platform is Platform.BEDROCK)
         running = asyncio.create_task(self._answer(http, receiver))
         self._running[running] = receiver
         running.add_done_callback(self._running.pop)
@@ -150,7 +165,7 @@ class AgentCalls:
                 self._held_at.append(time.monotonic())
                 await self._closing.wait()
                 raise Unavailable("worker", "it is stopping", "Another worker continues the task")
-            asked = read_request(api, http.method, http.path_qs, dict(http.headers), body)
+            asked = self._read(http, body)
             on_web = ", ".join(web_tools(asked.document))
             if on_web and not self._models.has_internet:
                 reason = f"{on_web} is not available: the role's option internet is false"
@@ -170,13 +185,18 @@ class AgentCalls:
             return receiver.refuse(refusal_of(api, error, self._models.redact))
         return await receiver.complete(reply)
 
+    def _read(self, http: "web.Request", body: bytes) -> ProxyRequest:
+        target = http.path_qs
+        if self._models.platform is not None:
+            target, body = from_cloud(self._models.platform, http.raw_path, body)
+        return read_request(self._models.role.provider, http.method, target, dict(http.headers), body)
+
     async def _call(self, asked: ProxyRequest, receiver: HttpReceiver) -> Reply:
         """Make a call, or wait until one can be made."""
         model, parts = asked.model or self._models.role.model, parts_of(asked.document)
         provider = self._models.provider_of(model)
         await self._settled()
-        if self.spent is not None and 0 < self._origin.budget.task_usd <= self.spent.cost_usd:
-            raise AgentError("the task has reached its limit of cost", retryable=True)
+        self._check_task_limit(self.spent)
         bound, new = await self._most_input(asked, model, parts)
         identity = self._identities.of(asked.target, asked.document, parts)
         origin, number = self._origin, self._delivered[identity]

@@ -31,14 +31,15 @@ from codeconvoy.workers.llm.providers.exchange import (
 )
 from codeconvoy.workers.llm.providers.finish_reasons import stop_for
 from codeconvoy.workers.llm.providers.http_errors import said_failure, status_failure
+from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.providers.servers import ServerAccess
+from codeconvoy.workers.llm.providers.tls import trusted
 from codeconvoy.workers.llm.providers.transport import (
     json_in,
     malformed,
     request_id_in,
     request_to,
     timeout_of,
-    trusted,
 )
 from codeconvoy.workers.llm.proxy.endpoints import reader_for
 from codeconvoy.workers.llm.proxy.request_body import added_fields, lowered_fields, with_fields
@@ -94,7 +95,9 @@ class ForwardingProvider(Provider):
         self._server, self._access, self._key, self._idle = server, access, access.secret, idle_seconds
         self._redact = redact
         # A redirect could lead the key to another host.
-        self._client = httpx2.AsyncClient(follow_redirects=False, verify=trusted())
+        self._client = httpx2.AsyncClient(
+            follow_redirects=False, verify=trusted(access.tls), auth=ServerAuth(access, server)
+        )
 
     @override
     async def call(self, request: Call) -> Reply:
@@ -116,7 +119,7 @@ class ForwardingProvider(Provider):
         async with self._client.stream(
             sent.method,
             self._access.url + sent.target,
-            headers={**without(sent.headers, _OF_CONNECTION | _KEYS), **self._access.headers},
+            headers=without(sent.headers, _OF_CONNECTION | _KEYS),
             content=with_fields(sent.body, added | lowered_fields(request, sent)) or None,
             timeout=timeout_of(idle),
         ) as response:

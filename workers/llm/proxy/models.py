@@ -12,7 +12,7 @@ from codeconvoy.workers.llm.proxy.forwarding import IDLE_SECONDS, ForwardingProv
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redactor
 
-MAX_MODELS = 16
+MAX_MODELS = 32
 """Limit on the models in one process, since each has a rate, a breaker and metrics."""
 REPLY_TTL_SECONDS = 3 * 3_600
 """An agent works for an hour by default, and its task may begin again after a crash."""
@@ -28,6 +28,8 @@ class Models:
         options = {"reply_ttl_seconds": str(REPLY_TTL_SECONDS), **role.options}
         self.role = replace(role, options=options)
         self._chain, self.has_internet = chain, has_internet
+        self.platform = access.cloud.platform if access.cloud else None
+        self.budgets = chain.budgets()
         self.counts = chain.cells(COUNTS, CountedRequest, KEEP_COUNTS_SECONDS)
         """The last request of each conversation, for the worker that continues it."""
         self.usage_limits = chain.usage_limits()
@@ -62,11 +64,11 @@ class Models:
     def _role_for(self, model: str) -> Role:
         """Return the role with the model of a request.
 
-        The role's prices hold for all models of its own server. At the vendor they hold for the model that it
-        names, perhaps by an alias such as `sonnet`, and for unlisted ones.
+        The role's prices hold for all models of its own server. At the vendor or a cloud they hold for
+        the model that it names, perhaps by an alias such as `sonnet`, and for unlisted ones.
         """
         own = replace(self.role, model=model)
-        if self.role.model in model or "base_url" in own.options:
+        if self.role.model in model or ("base_url" in own.options and self.platform is None):
             return own
         listed = replace(own, options={k: v for k, v in own.options.items() if not k.startswith("price_")})
         price = price_of(listed)

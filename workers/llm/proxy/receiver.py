@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
+from codeconvoy.workers.llm.clouds import event_stream
 from codeconvoy.workers.llm.provider import Receiver, Reply
 from codeconvoy.workers.llm.proxy.refusals import ErrorAnswer
 
@@ -20,8 +21,9 @@ if TYPE_CHECKING:
 class HttpReceiver(Receiver):
     """The `Receiver` of one HTTP request."""
 
-    def __init__(self, http: "web.Request") -> None:
-        self._http = http
+    def __init__(self, http: "web.Request", *, is_bedrock: bool = False) -> None:
+        """A client of Bedrock gets events in AWS's binary format."""
+        self._http, self._is_bedrock, self._is_binary = http, is_bedrock, False
         self._response: web.StreamResponse | None = None
         self.has_ended = False
         self.silent_since = time.monotonic()
@@ -40,6 +42,9 @@ class HttpReceiver(Receiver):
     async def begin(self, status: int, headers: Mapping[str, str]) -> None:
         from aiohttp import web
 
+        self._is_binary = self._is_bedrock and "text/event-stream" in headers.get("content-type", "")
+        if self._is_binary:
+            headers = {**headers, "content-type": event_stream.CONTENT_TYPE}
         self._response = web.StreamResponse(status=status, headers=headers)
         with suppress(ConnectionError):
             await self._response.prepare(self._http)
@@ -48,6 +53,8 @@ class HttpReceiver(Receiver):
     async def send(self, content: bytes) -> None:
         assert self._response is not None, "it has begun"
         self.silent_since = time.monotonic()
+        if self._is_binary:
+            content = event_stream.to_messages(content)
         if content and not self.is_gone():
             with suppress(ConnectionError):
                 await self._response.write(content)

@@ -25,6 +25,7 @@ from typing_extensions import override
 from codeconvoy.schemas.budget import Amounts, Assumed, Ledger, dollars, has_cap, limits_money, of_budget
 from codeconvoy.schemas.errors import BusError, OverBudget, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
+from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import Price, budget_price
@@ -68,6 +69,7 @@ LOOK_SECONDS = 0.1
 """Number and interval of the polls while another call reads the budget."""
 WAIT_SECONDS = 3.0
 """A call that others leave no room for looks again after this time: they may end at any moment."""
+_ANYTHING = Amounts(nano_usd=1, tokens=1, ms=1)
 _MAY_STILL_RUN = (408, 504, 524)
 """Statuses of a gateway that has stopped waiting for the model. Any other error status means that there was
 no reply, and nothing is charged."""
@@ -200,6 +202,27 @@ class Budgets:
             self._metrics.budget.labels("unsettled").inc()
             logger.warning("a call counts in full, since what it cost can't be written: %s", away)
 
+    async def check(self, origin: Origin) -> None:
+        """Raise `OverBudget` if a job's budget has nothing left. Nothing stays held."""
+        if has_cap(origin.budget):
+            held = await self.hold(origin, Amounts(), Need(Amounts(), _ANYTHING))
+            await self.end(held, Amounts(), is_told=False)
+
+    async def book(self, origin: Origin, spent: Amounts, assumption: str = "") -> None:
+        """Add a cost that was not held beforehand, even if it exceeds the budget.
+
+        Raises:
+            Unavailable: the budget is not known, or the log can't be written.
+        """
+        if not has_cap(origin.budget) or spent == Amounts():
+            return
+        held = await self.hold(replace(origin, budget=Budget()), spent)
+        try:
+            await self.begin(held)
+        finally:
+            assumed = (Assumed(nano_usd=spent.nano_usd, reason=assumption),) if assumption else ()
+            await self.end(held, spent, is_told=True, assumed=assumed)
+
     async def _read(self, job_id: str) -> None:
         """Read a lost budget from the log, unless another call is reading it."""
         epoch, change = uuid.uuid4().hex, self._cells.change
@@ -218,6 +241,8 @@ class Budgets:
 
 def _used_up(origin: Origin, spent: Amounts, worst: Amounts) -> str:
     caps, state = origin.budget, "used up" if spent.tokens else "too small"
+    if worst == _ANYTHING:
+        return f"the budget is used up: {of_budget(spent, caps)} spent. {_raise_it(origin)}"
     next_one = (
         *((dollars(worst.usd),) if caps.usd else ()),
         *((f"{worst.tokens:,} tokens",) if caps.tokens else ()),

@@ -191,7 +191,7 @@ class Chain:
         breaking = BreakingProvider(limited, server, breakers, limits, self.redact)
         watched = WatchedProvider(breaking, self.tracing)
         retrying = RetryingProvider(watched, attempts)
-        paid = BudgetedProvider(retrying, role, price, self._budgets(), attempts)
+        paid = BudgetedProvider(retrying, role, price, self.budgets(), attempts)
         allowed = usage_limit.UsageLimitedProvider(paid, role, self.usage_limits())
         recorded = RecordedProvider(
             allowed, server, self._replies(role), self.metrics, self.tracing, self.redact
@@ -247,8 +247,8 @@ class Chain:
         ttl = int(role.options.get("reply_ttl_seconds", TTL_SECONDS))
         return RedisReplies(self.redis, self.prefix, ttl)
 
-    def _budgets(self) -> Budgets:
-        """Never the process's own: what one does not know another one may have spent."""
+    def budgets(self) -> Budgets:
+        """Return the fleet's budgets, never the process's own: another one may have spent them."""
         cells = RunCells(self.redis, f"{self.prefix}:budget", BudgetState, KEEP_BUDGET_SECONDS)
         return Budgets(cells, self.budget_log, self.metrics)
 

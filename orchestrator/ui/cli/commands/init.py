@@ -145,7 +145,7 @@ def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:
 
 
 def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[str, Role]) -> float:
-    """Check the agents and the budget as a job would. The default is dropped if it can't be enforced."""
+    """Check the agents and the budget as a job would."""
 
     def problem(usd: float) -> BadInput | None:
         return next(problems(spec_of_goals(Path.cwd(), ["goal"] * len(agents), agents, usd=usd), roles), None)
@@ -153,12 +153,9 @@ def _choose_budget(agents: tuple[str, ...], given: float | None, roles: Mapping[
     if (bad := problem(0)) is not None:
         raise BadInput("--agent", bad.reason, bad.remedy)
     budget = DEFAULT_BUDGET if given is None else given
-    if (bad := problem(budget)) is None:
-        return budget
-    if given is not None:
+    if (bad := problem(budget)) is not None:
         raise BadInput("--budget", bad.reason, bad.remedy)
-    stderr().print(plain(f"Warning: jobs will have no budget: {bad.reason}"))
-    return 0.0
+    return budget
 
 
 def _detect(tree: SnapshotTree, directory: str, *, is_needed: bool) -> ProjectKind:

@@ -22,12 +22,9 @@ from codeconvoy.orchestrator.actions.pull_requests.fixes import (
     read_work,
 )
 from codeconvoy.orchestrator.fleet.client import user_name
-from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
-from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.ui.cli.arguments import VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
@@ -116,9 +113,7 @@ async def _find(fleet: Fleet, wanted: str | None) -> PullRequestWork:
 
 
 def _default_budget(spec: JobSpec, *, is_watch: bool) -> float:
-    roles = roles_of(load_settings())
-    has_login = any("login" in roles[name].options for name in roles_asked(spec) if name in roles)
-    return spec.budget.usd or (WATCH_USD if is_watch and not has_login else 0.0)  # a login has no prices
+    return spec.budget.usd or (WATCH_USD if is_watch else 0.0)
 
 
 @dataclass(slots=True)

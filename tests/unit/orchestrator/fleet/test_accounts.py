@@ -8,45 +8,21 @@ from unittest.mock import AsyncMock, Mock
 import msgspec
 import pytest
 
-from codeconvoy.orchestrator.fleet.connection import credentials_of, redactor_of, roles_of
+from codeconvoy.orchestrator.fleet.connection import redactor_of
 from codeconvoy.orchestrator.fleet.presence import presence_of
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.job_fleet import server_lines
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec, TaskSpec
-from codeconvoy.workers.agents.coding import configured_accounts
+from codeconvoy.workers.agents.coding import claude_settings
+from codeconvoy.workers.agents.coding.subscriptions import Subscription, check_subscription
 from codeconvoy.workers.llm.provider import CallFailed
-from codeconvoy.workers.roles.factory import agent_access, check_declared, coding_agent, open_provider
+from codeconvoy.workers.roles.factory import check_declared, coding_agent, open_provider
+from tests.support.accounts import reached
 from tests.support.llm_server import ModelServer, status
 from tests.support.scripted_provider import request
 
 GATEWAY, OTHER = "https://gateway.invalid", "https://other.invalid"
-
-
-@pytest.fixture
-def configure(tmp_path, monkeypatch):
-    """Set variables and a roles file, and return a role with the credentials. Agents count as installed."""
-    for program in ("claude", "codex", "gemini", "aider"):
-        (tmp_path / program).touch(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    for directory in ("CLAUDE_CONFIG_DIR", "CODEX_HOME"):
-        monkeypatch.setenv(directory, str(tmp_path))
-
-    def configured(role, table="", **variables):
-        for name, value in variables.items():
-            monkeypatch.setenv(name, value)
-        (tmp_path / "roles.toml").write_text(f"[roles.{role}]\n{table}")
-        settings = load_settings(roles=tmp_path / "roles.toml")
-        roles = roles_of(settings)
-        return roles[role], credentials_of(settings, roles, os.environ)
-
-    return configured
-
-
-def reached(configured):
-    check_declared(*configured)
-    access = agent_access(*configured)
-    return access.url, access.headers
 
 
 @pytest.mark.parametrize(
@@ -54,13 +30,6 @@ def reached(configured):
     [
         ("claude-code", "ANTHROPIC_BASE_URL", "ANTHROPIC_API_KEY", "/v1", {"x-api-key": "k"}),
         ("claude-code", "ANTHROPIC_BASE_URL", "ANTHROPIC_AUTH_TOKEN", "/v1", {"authorization": "Bearer k"}),
-        (
-            "claude-code",
-            "ANTHROPIC_BASE_URL",
-            "CLAUDE_CODE_OAUTH_TOKEN",
-            "/v1",
-            {"authorization": "Bearer k"},
-        ),
         ("codex", "OPENAI_BASE_URL", "OPENAI_API_KEY", "", {"authorization": "Bearer k"}),
         ("codex", "OPENAI_BASE_URL", "CODEX_API_KEY", "", {"authorization": "Bearer k"}),
         ("gemini", "GOOGLE_GEMINI_BASE_URL", "GEMINI_API_KEY", "/v1beta", {"x-goog-api-key": "k"}),
@@ -100,8 +69,7 @@ def test_a_gateway_in_an_agents_own_settings_is_used_by_that_agent(configure, tm
 @pytest.mark.parametrize(
     ("role", "file", "content", "named"),
     [
-        ("claude-code", "settings.json", '{"env": {"CLAUDE_CODE_USE_BEDROCK": 1}}', "USE_BEDROCK"),
-        ("claude-code", "settings.json", '{"apiKeyHelper": "vault read"}', "apiKeyHelper"),
+        ("claude-code", "settings.json", '{"env": {"CLAUDE_CODE_USE_ANTHROPIC_AWS": 1}}', "ANTHROPIC_AWS"),
         ("claude-code", "settings.json", "{", "settings.json, which can't be read"),
         ("codex", "config.toml", 'model_provider = "amazon-bedrock"', "amazon-bedrock"),
     ],
@@ -114,7 +82,7 @@ def test_an_unsupported_way_to_a_model_is_refused_by_name(configure, tmp_path, r
 
 
 def test_a_gateway_in_managed_settings_is_followed(configure, tmp_path, monkeypatch):
-    monkeypatch.setattr(configured_accounts, "MANAGED", tmp_path)
+    monkeypatch.setattr(claude_settings, "MANAGED", tmp_path)
     (tmp_path / "managed-settings.json").write_text(json.dumps({"env": {"ANTHROPIC_BASE_URL": GATEWAY}}))
     assert reached(configure("claude-code", ANTHROPIC_API_KEY="k")) == (f"{GATEWAY}/v1", {"x-api-key": "k"})
 
@@ -133,9 +101,36 @@ def test_a_subscription_is_for_claude_code_only(configure):
         open_provider(
             *configure("generator", 'provider = "anthropic"\nmodel = "m"', CLAUDE_CODE_OAUTH_TOKEN="t")
         )
-    assert reached(configure("claude-code", f'options.base_url = "{OTHER}"'))[1] == {}
-    program, token = coding_agent(*configure("claude-code", 'options.login = "~/.claude"'))
-    assert (program.login, token) == (None, "t")
+    for table in ("", 'options.login = "~/.claude"'):
+        configured = configure("claude-code", table)
+        program, token = coding_agent(*configured)
+        assert (program.login, token, reached(configured)[1]) == (None, "", {})
+        assert program.subscription == Subscription(
+            ("https://api.anthropic.com",), {"CLAUDE_CODE_OAUTH_TOKEN": "t"}
+        )
+        assert program.has_internet == bool(table)
+    assert coding_agent(*configure("claude-code", f'options.base_url = "{OTHER}"'))[0].subscription is None
+    asking = 'options.key = "$CLAUDE_CODE_OAUTH_TOKEN"\nmodel = "m"\n'
+    for role, table in (("generator", f'{asking}provider = "anthropic"'), ("aider", asking)):
+        with pytest.raises(BadInput, match=r"options\.key"):
+            check_declared(*configure(role, table))
+
+
+@pytest.mark.parametrize(
+    ("role", "table", "variable"),
+    [
+        ("claude-code", "", "CLAUDE_CODE_OAUTH_TOKEN"),
+        ("codex", "", "CODEX_ACCESS_TOKEN"),
+        ("codex", 'options.login = "~/.codex"', "UNRELATED"),
+    ],
+)
+def test_only_the_users_own_machine_takes_a_subscription(configure, role, table, variable):
+    declared, _ = configure(role, table, **{variable: "t"})
+    check_subscription(declared, is_own_machine=True)
+    with pytest.raises(BadInput, match=r"shared worker.*API key.*CONVOY_OWN_MACHINE"):
+        check_subscription(declared, is_own_machine=False)
+    with_key, _ = configure(role, ANTHROPIC_API_KEY="k", OPENAI_API_KEY="k")
+    check_subscription(with_key, is_own_machine=False)
 
 
 def test_a_bad_header_is_refused_and_a_secret_one_is_redacted(configure):

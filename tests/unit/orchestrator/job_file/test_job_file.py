@@ -275,9 +275,8 @@ def test_the_workspace_follows_from_repository_and_ref() -> None:
     assert complete(changed(workspace="mine")).workspace == "mine"
 
 
-def test_a_budget_takes_any_model_but_no_login() -> None:
+def test_a_budget_takes_any_model_and_a_login() -> None:
     model = Role("generator", RoleKind.EDIT, "", "openai", model="our-model")
     check(changed(budget=Budget(usd=5.0)), {**ROLES, "generator": model})
     subscribed = replace(model, provider="agent", options={"preset": "codex", "login": "~/.codex"})
-    with pytest.raises(BadInput, match="known only afterwards"):
-        check(changed(budget=Budget(tokens=1_000)), {**ROLES, "generator": subscribed})
+    check(changed(budget=Budget(tokens=1_000)), {**ROLES, "generator": subscribed})

@@ -129,9 +129,10 @@ class AgentRuns:
             calls = await stack.enter_async_context(
                 tools.proxy.open(origin, socket, task.deadline_seconds, report)
             )
-            forwarding = Forwarding(sandbox)
+            forwarding = Forwarding(sandbox, program.subscription.servers if program.subscription else ())
             stack.push_async_callback(forwarding.close)
-            url = "" if program.login is not None else await forwarding.to_socket(socket)
+            subscription = program.subscription
+            url = "" if subscription else await forwarding.to_socket(socket)
             personal = await asyncio.to_thread(tools.user.install, program, sandbox.home)
             variables = await (
                 forwarding.to_internet(sandbox.policy.refused)
@@ -151,7 +152,7 @@ class AgentRuns:
                 calls=calls,
                 activities=tools.activities,
                 url=url,
-                variables={**variables, **personal},
+                variables={**variables, **personal, **(subscription.variables if subscription else {})},
                 conflicts=conflicts,
                 is_repeated=begun.is_again,
                 inbox=self._inbox(),

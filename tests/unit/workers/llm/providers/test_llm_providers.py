@@ -128,7 +128,7 @@ def test_usage_that_can_not_be_is_guessed(counted: tuple[int, int, int], written
         (status(503), Failure.OVERLOADED, True),
         (status(529), Failure.OVERLOADED, True),
         (status(400), Failure.REJECTED, False),
-        (status(403), Failure.KEY, False),
+        (status(403), Failure.REJECTED, False),
         (status(404), Failure.REJECTED, False),
         (DROP, Failure.CONNECTION, True),
         (CUT, Failure.INTERRUPTED, True),

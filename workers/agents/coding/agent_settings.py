@@ -1,0 +1,39 @@
+"""Reads the settings files of coding agents."""
+
+import json
+import tomllib
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+
+T = TypeVar("T")
+
+
+class UnsupportedSetting(BadInput):
+    """A user's setting selects a way to the model which the worker does not have."""
+
+    def __init__(self, setting: str, remedy: str = "") -> None:
+        default = "Set the role's options base_url and key to a server with the vendor's API"
+        super().__init__(setting, "it is not supported", remedy or default)
+
+
+def is_on(value: str) -> bool:
+    """Return whether the value of a variable switches something on."""
+    return value.strip().lower() in ("1", "true", "yes", "on")
+
+
+def read_settings(path: Path, shape: type[T]) -> T:
+    """Read a program's JSON or TOML file. A missing file is an empty one.
+
+    Raises:
+        BadInput: the file can't be read.
+    """
+    try:
+        text = path.read_text("utf-8-sig").strip() if path.is_file() else ""
+        parsed = tomllib.loads(text) if path.suffix == ".toml" else json.loads(text or "{}")
+        return msgspec.convert(parsed, shape)
+    except (OSError, ValueError, msgspec.ValidationError) as error:
+        raise BadInput(str(path), f"can't be read: {error}", "Correct the file") from error

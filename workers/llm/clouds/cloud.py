@@ -1,0 +1,90 @@
+"""The cloud through which a role reaches Claude. Nothing here is secret."""
+
+import re
+from collections.abc import Mapping
+from enum import StrEnum
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import Role
+
+OPTION = "cloud"
+"""The option that holds a role's `Cloud`. It comes from the user's variables, not from the roles file."""
+
+
+class Platform(StrEnum):
+    """An API of a cloud. Its name in capitals is part of Claude Code's variables."""
+
+    BEDROCK = "bedrock"
+    MANTLE = "mantle"
+    """Bedrock's second endpoint, which has Anthropic's own API."""
+    VERTEX = "vertex"
+    FOUNDRY = "foundry"
+
+    @property
+    def is_aws(self) -> bool:
+        """Whether requests are signed with AWS credentials."""
+        return self in (Platform.BEDROCK, Platform.MANTLE)
+
+
+TITLES: Mapping[Platform, str] = {
+    Platform.BEDROCK: "Amazon Bedrock",
+    Platform.MANTLE: "Amazon Bedrock (Mantle)",
+    Platform.VERTEX: "Google Vertex AI",
+    Platform.FOUNDRY: "Microsoft Foundry",
+}
+
+
+class Cloud(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A user's choice of a cloud."""
+
+    platform: Platform
+    region: str = ""
+    project: str = ""
+    """Google's project; empty for that of the credentials."""
+    regions: Mapping[str, str] = {}
+    """Other regions for some models, by id or by `model_key`."""
+    is_priority: bool = False
+    """Bedrock's priority tier is used."""
+    variables: Mapping[str, str] = {}
+    """Claude Code's variables that name the cloud's models and deployments."""
+    overrides: Mapping[str, str] = {}
+    """Claude Code's `modelOverrides`: the cloud's name of a model, by Anthropic's."""
+
+    def region_of(self, model: str) -> str:
+        """Return the region that serves a model."""
+        return self.regions.get(model) or self.regions.get(model_key(model)) or self.region
+
+    def address(self, region: str) -> str:
+        """Return the base URL of the cloud's own server in a region. Foundry's names a resource instead."""
+        if self.platform is Platform.BEDROCK:
+            return f"https://bedrock-runtime.{region}.amazonaws.com"
+        if self.platform is Platform.MANTLE:
+            return f"https://bedrock-mantle.{region}.api.aws/anthropic"
+        if region in ("us", "eu"):
+            return f"https://aiplatform.{region}.rep.googleapis.com/v1"
+        return f"https://{'' if region == 'global' else f'{region}-'}aiplatform.googleapis.com/v1"
+
+
+def model_key(name: str) -> str:
+    """Return family and version, which are equal for `claude-haiku-4-5@20251001` and `CLAUDE_4_5_HAIKU`."""
+    words = re.split(r"[-_]", name.lower().partition("@")[0])
+    version = [word for word in words if word.isdecimal() and len(word) <= 2]
+    family = [word for word in words if word.isalpha()]
+    return "-".join((*family, *(*version, "0")[:2]))
+
+
+def cloud_of(role: Role) -> Cloud | None:
+    """Return a role's cloud; None if it uses none.
+
+    Raises:
+        BadInput: a roles file has set the option.
+    """
+    if OPTION not in role.options:
+        return None
+    try:
+        return msgspec.json.decode(role.options[OPTION], type=Cloud)
+    except msgspec.DecodeError as error:
+        remedy = "Leave it out, and set a variable such as CLAUDE_CODE_USE_BEDROCK=1"
+        raise BadInput(f"roles.{role.name}.options.{OPTION}", "it can't be set here", remedy) from error

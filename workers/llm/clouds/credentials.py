@@ -1,0 +1,134 @@
+"""Credentials that expire: those of a cloud, or the key that a user's command prints."""
+
+import asyncio
+import os
+import shlex
+import sys
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from importlib.util import find_spec
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.redact import add_secret
+from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, run_token_command
+
+LOGIN_SECONDS, LOGIN_PAUSE_SECONDS = 180.0, 600.0
+"""The time limit of a login command, and the least time between two runs. It may open a browser."""
+_MODULES = {"aws": ("botocore",), "google": ("google.auth", "requests"), "azure": ("azure.identity",)}
+"""The modules of each extra."""
+_REMEDIES = {
+    "aws": "Run `aws sso login`, or set AWS_PROFILE, AWS_ACCESS_KEY_ID or AWS_BEARER_TOKEN_BEDROCK",
+    "google": "Run `gcloud auth application-default login`, or set GOOGLE_APPLICATION_CREDENTIALS",
+    "azure": "Run `az login`, or set ANTHROPIC_FOUNDRY_API_KEY",
+}
+
+
+class TokenSource(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Where an account's credentials come from."""
+
+    setting: str
+    """Names the source in errors."""
+    library: str = ""
+    """The extra whose library finds the credentials; empty if `command` prints a token."""
+    command: str = ""
+    """A shell command. With the library `aws` it is optional, and prints AWS keys."""
+    login: str = ""
+    """A shell command that renews an expired session."""
+    seconds: float = CACHE_SECONDS
+    environment: Mapping[str, str] = {}
+    """Variables of the commands, in addition to those of this process."""
+
+
+class AccessGrant(msgspec.Struct, frozen=True, kw_only=True):
+    """Credentials that are valid now."""
+
+    token: str = ""
+    """A bearer token, or the session token that belongs to AWS keys."""
+    access_key: str = ""
+    secret_key: str = ""
+    project: str = ""
+    quota_project: str = ""
+    printed: str = ""
+    """The output from which the others were read."""
+
+    def __repr__(self) -> str:
+        return "AccessGrant()"
+
+
+def check_extra(extra: str, field: str, needed_for: str) -> None:
+    """Raise `BadInput` unless the libraries of an extra are installed. They are not imported."""
+    for module in _MODULES[extra]:
+        with suppress(ModuleNotFoundError):  # its parent package is missing
+            if find_spec(module) is not None:
+                continue
+        remedy = f"Install codeconvoy with the extra {extra!r}: pip install 'codeconvoy[{extra}]'"
+        raise BadInput(field, f"{needed_for} needs the library {module!r}, which is not installed", remedy)
+
+
+class RenewedCredentials:
+    """The current credentials of one source."""
+
+    def __init__(self, source: TokenSource) -> None:
+        self._source, self._token = source, RenewedToken(self._obtain, source.seconds)
+        self._login_lock, self._next_login = threading.Lock(), float("-inf")
+
+    async def get(self, refused: AccessGrant | None = None) -> AccessGrant:
+        """Return the credentials. If they equal those that were `refused`, there are no newer ones.
+
+        Raises:
+            Unavailable: there are none.
+        """
+        stale = refused.printed if refused else ""
+        printed = await self._token.get_async(stale)
+        if printed == stale and await asyncio.to_thread(self._log_in):
+            printed = await self._token.get_async(stale)
+        return self._read(printed)
+
+    def _read(self, printed: str) -> AccessGrant:
+        if not self._source.library:
+            return AccessGrant(token=printed, printed=printed)
+        return msgspec.structs.replace(msgspec.json.decode(printed, type=AccessGrant), printed=printed)
+
+    def _obtain(self) -> str:
+        try:
+            printed = self._run()
+        except Unavailable:
+            if not self._log_in():
+                raise
+            printed = self._run()
+        grant = self._read(printed)
+        add_secret(grant.token)
+        add_secret(grant.secret_key)
+        return printed
+
+    def _run(self) -> str:
+        source = self._source
+        if not source.library:
+            return run_token_command(source.command, source.setting, self._environment())
+        printer = [sys.executable, "-P", "-m", f"{__package__}.print_credentials", source.library]
+        command = shlex.join([*printer, *filter(None, [source.command])])
+        try:
+            return run_token_command(command, source.setting, self._environment())
+        except Unavailable as error:
+            reason = error.reason.removeprefix("the command has failed with status 1: ").rstrip(".")
+            raise Unavailable(source.setting, reason, _REMEDIES[source.library]) from None
+
+    def _log_in(self) -> bool:
+        """Run the login command if it is due. Return whether that, or another caller's run, has ended."""
+        if not self._source.login:
+            return False
+        was_due = time.monotonic() >= self._next_login
+        with self._login_lock:
+            if time.monotonic() >= self._next_login:
+                command = f"({self._source.login}\n) >&2; echo ended"
+                with suppress(Unavailable):  # the credentials that are still missing are the error
+                    run_token_command(command, self._source.setting, self._environment(), LOGIN_SECONDS)
+                self._next_login = time.monotonic() + LOGIN_PAUSE_SECONDS
+        return was_due
+
+    def _environment(self) -> Mapping[str, str]:
+        return {**os.environ, **self._source.environment}

@@ -1,0 +1,100 @@
+"""Converts requests between Anthropic's Messages API and the forms of Bedrock and Vertex AI.
+
+Those two have the model in the path. Everything between the proxy's two ends sees only Anthropic's form.
+"""
+
+import re
+from urllib.parse import quote, unquote, urlsplit
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform
+
+MESSAGES, COUNT = "/v1/messages", "/v1/messages/count_tokens"
+_STREAMED = "invoke-with-response-stream"
+_VERTEX_COUNT = "count-tokens"
+_PATHS = {
+    Platform.BEDROCK: re.compile(rf"/model/(?P<model>.+)/(?P<action>invoke|{_STREAMED}|count-tokens)"),
+    Platform.VERTEX: re.compile(
+        r"/projects/[^/]+/locations/[^/]+/publishers/anthropic/models/"
+        r"(?P<model>[^/]+):(?P<action>rawPredict|streamRawPredict)"
+    ),
+}
+_VERSIONS = {Platform.BEDROCK: "bedrock-2023-05-31", Platform.VERTEX: "vertex-2023-10-16"}
+_MODEL = re.compile(r"\w[\w.:@/-]*", re.ASCII)
+Fields = dict[str, msgspec.Raw]
+"""A JSON object whose values stay as they were written."""
+
+
+def has_own_routes(platform: Platform) -> bool:
+    """Return whether a cloud's paths and bodies differ from Anthropic's."""
+    return platform in _PATHS
+
+
+def from_cloud(platform: Platform, target: str, body: bytes) -> tuple[str, bytes]:
+    """Return path and body of an agent's request in Anthropic's form.
+
+    Project and region are dropped: the worker's settings decide about them, never an agent.
+
+    Raises:
+        BadInput: it is no call of a model.
+    """
+    if not has_own_routes(platform):
+        return target, body
+    path = urlsplit(target).path
+    if (found := _PATHS[platform].fullmatch(path)) is None:
+        raise BadInput(path, "the proxy does not forward it", "Only calls of models are forwarded")
+    model, action = unquote(found["model"]), found["action"]
+    if model == _VERTEX_COUNT:
+        return COUNT, body
+    fields: dict[str, object] = {**_fields(body), "model": model}
+    if action == "count-tokens":
+        return COUNT, msgspec.json.encode(fields)
+    return MESSAGES, msgspec.json.encode({**fields, "stream": action in (_STREAMED, "streamRawPredict")})
+
+
+def model_in(body: bytes) -> str:
+    """Return the model that a request in Anthropic's form names; empty if it has no body.
+
+    Raises:
+        BadInput: the name can't be part of a path.
+    """
+    if not body:
+        return ""
+    model = msgspec.json.decode(_fields(body).get("model", b"null"))
+    if not isinstance(model, str) or not _MODEL.fullmatch(model) or ".." in model:
+        raise BadInput("model", f"{model!r} is no id of a model", "Use the id that the cloud lists")
+    return model
+
+
+def to_cloud(cloud: Cloud, project: str, path: str, body: bytes) -> tuple[str, bytes]:
+    """Return the path below the base URL, and the body, for a cloud that `has_own_routes`.
+
+    Raises:
+        BadInput: the cloud has no such endpoint.
+    """
+    if path not in (MESSAGES, COUNT):
+        raise BadInput(path, "the cloud has no such endpoint", "Only calls of models are forwarded")
+    model, fields = model_in(body), dict[str, object](_fields(body))
+    is_stream = fields.get("stream") == msgspec.Raw(b"true")
+    if path == MESSAGES:
+        fields.setdefault("anthropic_version", _VERSIONS[cloud.platform])
+    if cloud.platform is Platform.BEDROCK:
+        action = "count-tokens" if path == COUNT else _STREAMED if is_stream else "invoke"
+        sent = {name: value for name, value in fields.items() if name not in ("model", "stream")}
+        return f"/model/{quote(model, safe=':')}/{action}", msgspec.json.encode(sent)
+    place = f"/projects/{quote(project, safe=':')}/locations/{cloud.region_of(model)}"
+    models = f"{place}/publishers/anthropic/models"
+    if path == COUNT:
+        return f"{models}/{_VERTEX_COUNT}:rawPredict", body
+    del fields["model"]
+    action = "streamRawPredict" if is_stream else "rawPredict"
+    return f"{models}/{quote(model, safe='@')}:{action}", msgspec.json.encode(fields)
+
+
+def _fields(body: bytes) -> Fields:
+    try:
+        return msgspec.json.decode(body, type=Fields)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise BadInput("body", f"it is not a JSON object: {error}", "Send JSON") from error

@@ -1,0 +1,167 @@
+"""Authenticates each request to a model server, and gives it the form of the server's cloud."""
+
+import re
+from collections.abc import AsyncGenerator, AsyncIterator
+from urllib.parse import unquote, urlsplit
+
+import httpx2
+from typing_extensions import override
+
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.llm.clouds import event_stream
+from codeconvoy.workers.llm.clouds.cloud import Platform
+from codeconvoy.workers.llm.clouds.credentials import AccessGrant
+from codeconvoy.workers.llm.clouds.routes import has_own_routes, model_in, to_cloud
+from codeconvoy.workers.llm.provider import CallFailed, Failure
+from codeconvoy.workers.llm.providers.servers import ServerAccess, is_same_server
+
+NO_CREDENTIALS = "no_credentials"
+"""The code of a failure to obtain credentials."""
+_SDK_HEADERS = re.compile(
+    r"host|accept.*|content-.*|connection|user-agent|x-stainless-.*|anthropic-version|openai-(organization|project)"
+)
+_CLOUD_HEADERS = ("x-amz", "x-goog-user-project", "x-vertex-")
+"""They choose guardrails, tiers and who pays, so only the worker's settings may set them."""
+_AWS_SERVICES = {Platform.BEDROCK: "bedrock", Platform.MANTLE: "bedrock-mantle"}
+_AWS_REFUSAL = re.compile(
+    r"ExpiredToken|UnrecognizedClient|InvalidSignature|InvalidClientTokenId"
+    r"|token (included in the request )?(is|has) (expired|invalid)|API Key is valid",
+    re.IGNORECASE,
+)
+"""AWS answers 403 both to bad credentials and to a missing permission."""
+
+
+class ServerAuth(httpx2.Auth):
+    """Adds the credentials of an account. If they are refused and can be renewed, the request is repeated."""
+
+    def __init__(self, access: ServerAccess, server: str, *, is_sdk: bool = False) -> None:
+        """`server` is named in errors. An SDK adds headers from variables that may be meant for another."""
+        self._access, self._server, self._is_sdk = access, server, is_sdk
+
+    async def guard_redirect(self, request: httpx2.Request) -> None:
+        """Remove the secrets from a request that an SDK has redirected to another server."""
+        if request.extensions.get("server") != request.url.netloc or not (
+            request.url.scheme == "https" or is_same_server(str(request.url), self._access.url)
+        ):
+            for name in [name for name in request.headers if not _SDK_HEADERS.fullmatch(name)]:
+                del request.headers[name]
+
+    async def credentials(self, refused: AccessGrant | None = None) -> AccessGrant | None:
+        """Return the account's current credentials; None if it has only fixed ones.
+
+        Raises:
+            CallFailed: there are none. It may be retried: its user can log in meanwhile.
+        """
+        try:
+            return await self._access.renewed.get(refused) if self._access.renewed else None
+        except Unavailable as error:
+            reason = f"{self._server}: {error}"
+            raise CallFailed(Failure.CONNECTION, reason, code=NO_CREDENTIALS, is_sent=False) from None
+
+    @override
+    async def async_auth_flow(
+        self, request: httpx2.Request
+    ) -> AsyncGenerator[httpx2.Request, httpx2.Response]:
+        await request.aread()
+        grant = await self.credentials()
+        response = yield self._prepare(request, grant)
+        if await self._is_refusal(response) and (renewed := await self.credentials(grant)) != grant:
+            response = yield self._prepare(request, renewed)
+        if await self._is_refusal(response):
+            response.status_code = 401
+        elif response.headers.get("content-type") == event_stream.CONTENT_TYPE:
+            response.headers["content-type"] = "text/event-stream"
+            assert isinstance(response.stream, httpx2.AsyncByteStream), "the client is asynchronous"
+            response.stream = _EventStream(response.stream)
+
+    async def _is_refusal(self, response: httpx2.Response) -> bool:
+        cloud = self._access.cloud
+        if response.status_code != 403 or cloud is None or not cloud.platform.is_aws:
+            return response.status_code == 401
+        await response.aread()
+        return bool(_AWS_REFUSAL.search(f"{response.headers.get('x-amzn-errortype')} {response.text}"))
+
+    def _prepare(self, request: httpx2.Request, grant: AccessGrant | None) -> httpx2.Request:
+        access, cloud = self._access, self._access.cloud
+        try:
+            url, body, region = self._route(request, grant)
+        except BadInput as bad:
+            raise CallFailed(Failure.REJECTED, f"{self._server}: {bad}", is_sent=False) from bad
+        headers = {
+            name: value
+            for name, value in request.headers.items()
+            if name not in ("host", "content-length")
+            and (_SDK_HEADERS.fullmatch(name) or not self._is_sdk)
+            and not (cloud and name.startswith(_CLOUD_HEADERS))
+        }
+        if grant is not None and not grant.access_key:
+            headers |= self._token_headers(grant)
+        headers |= access.headers
+        if cloud is not None and cloud.platform is Platform.BEDROCK:
+            headers["accept-encoding"] = "identity"  # the event stream is read before httpx would unpack it
+        sent = httpx2.Request(
+            request.method,
+            url.copy_merge_params(access.query) if access.query else url,
+            headers=headers,
+            content=body or None,
+            extensions={**request.extensions, "server": url.netloc},
+        )
+        if grant is not None and grant.access_key and cloud is not None:
+            _sign(sent, grant, _AWS_SERVICES[cloud.platform], region)
+        elif (login := urlsplit(access.url)).username or login.password:
+            if self._is_sdk:  # as in the SDKs, a password in the URL replaces the key
+                sent.headers.pop("x-api-key", None)
+            next(
+                httpx2.BasicAuth(unquote(login.username or ""), unquote(login.password or "")).auth_flow(sent)
+            )
+        return sent
+
+    def _token_headers(self, grant: AccessGrant) -> dict[str, str]:
+        headers = {"authorization": f"Bearer {grant.token}"}
+        if grant.quota_project:
+            headers["x-goog-user-project"] = grant.quota_project
+        return headers | dict.fromkeys(self._access.token_headers, grant.token)
+
+    def _route(self, request: httpx2.Request, grant: AccessGrant | None) -> tuple[httpx2.URL, bytes, str]:
+        """Return the URL, the body and the region of a request."""
+        cloud, body = self._access.cloud, request.content
+        if cloud is None or cloud.platform is Platform.FOUNDRY:
+            return request.url, body, ""
+        base = self._access.url.removesuffix("/v1")
+        path = request.url.raw_path.decode().removeprefix(httpx2.URL(base).raw_path.decode().rstrip("/"))
+        region = cloud.region_of(model_in(body))
+        if base == cloud.address(cloud.region):
+            base = cloud.address(region)
+        if has_own_routes(cloud.platform):
+            project = cloud.project or (grant.project if grant else "")
+            if cloud.platform is Platform.VERTEX and not project:
+                raise BadInput("project", "the credentials name none", "Set ANTHROPIC_VERTEX_PROJECT_ID")
+            path, body = to_cloud(cloud, project, path.partition("?")[0], body)
+        return httpx2.URL(base + path), body, region
+
+
+def _sign(request: httpx2.Request, grant: AccessGrant, service: str, region: str) -> None:
+    """Add AWS's Signature Version 4. Headers that a proxy on the way may change are not signed."""
+    from botocore.auth import SigV4Auth
+    from botocore.awsrequest import AWSRequest
+    from botocore.credentials import Credentials
+
+    headers = {k: v for k, v in request.headers.items() if k.startswith(("host", "content-type", "x-amz"))}
+    signed = AWSRequest(request.method, str(request.url), headers, request.content)
+    keys = Credentials(grant.access_key, grant.secret_key, grant.token or None)
+    SigV4Auth(keys, service, region).add_auth(signed)
+    request.headers.update(dict(signed.headers.items()))
+
+
+class _EventStream(httpx2.AsyncByteStream):
+    def __init__(self, binary: httpx2.AsyncByteStream) -> None:
+        self._binary = binary
+
+    @override
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        async for event in event_stream.to_events(self._binary):
+            yield event
+
+    @override
+    async def aclose(self) -> None:
+        await self._binary.aclose()

@@ -1,0 +1,63 @@
+"""The certificates with which a model server is reached."""
+
+import logging
+import ssl
+from collections.abc import Mapping
+from functools import cache
+
+import msgspec
+
+from codeconvoy.schemas.errors import BadInput
+
+logger = logging.getLogger(__name__)
+
+
+class Tls(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The paths of PEM files, from the variables of Claude Code and Codex."""
+
+    authorities: tuple[str, ...] = ()
+    """Trusted in addition to the system's."""
+    certificate: str = ""
+    key: str = ""
+    passphrase: str = ""
+
+
+DEFAULT_TLS = Tls()
+
+
+def tls_of(variables: Mapping[str, str], *, is_anthropic: bool) -> Tls:
+    """Return the certificates that variables name. Claude Code's client certificate is for its API only."""
+    authorities = (variables.get(name, "") for name in ("NODE_EXTRA_CA_CERTS", "CODEX_CA_CERTIFICATE"))
+    certificate, key, passphrase = (
+        variables.get(f"CLAUDE_CODE_CLIENT_{name}", "") if is_anthropic else ""
+        for name in ("CERT", "KEY", "KEY_PASSPHRASE")
+    )
+    return Tls(
+        authorities=tuple(filter(None, authorities)), certificate=certificate, key=key, passphrase=passphrase
+    )
+
+
+@cache
+def trusted(tls: Tls = DEFAULT_TLS) -> ssl.SSLContext:
+    """Return the TLS context. Loading one takes 0.1 s, so the clients of a process share it.
+
+    Raises:
+        BadInput: the client certificate can't be loaded.
+    """
+    import httpx2  # every command imports this module, and few need an HTTP client
+
+    context = httpx2.create_ssl_context()
+    for path in tls.authorities:
+        try:
+            context.load_verify_locations(path)
+        except OSError as error:  # as in Node.js: most servers don't need it
+            logger.warning("ignoring the certificate authorities in %r: %s", path, error)
+    if tls.certificate:
+        try:
+            # With a password, even an empty one, OpenSSL never asks at the terminal.
+            context.load_cert_chain(tls.certificate, tls.key or None, lambda: tls.passphrase)
+        except OSError as error:
+            remedy = "Check it, CLAUDE_CODE_CLIENT_KEY and CLAUDE_CODE_CLIENT_KEY_PASSPHRASE"
+            reason = f"{tls.certificate!r} can't be loaded: {error}"
+            raise BadInput("CLAUDE_CODE_CLIENT_CERT", reason, remedy) from error
+    return context

@@ -1,6 +1,7 @@
 """Finds a job or a task by its id, and the later one that continues it."""
 
 import asyncio
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -22,6 +23,7 @@ SETTLE_SECONDS = 5.0
 ID_LENGTH = 36
 """The length of a whole job id."""
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
+_START_OF_ID = re.compile(r"[0-9a-f][0-9a-f-]*")
 _SEE_JOBS = "`convoy jobs` lists them, `convoy submit` makes one"
 
 
@@ -37,6 +39,7 @@ UNFINISHED = TaskDefault(
     "with unfinished edits",
     lambda state: ANY_GOAL.fits(state) and state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED),
 )
+UNANSWERED = TaskDefault("with a question", lambda state: state.question is not None)
 UNDECIDED = TaskDefault("with a split vote", awaits_vote)
 
 
@@ -60,6 +63,25 @@ async def find_task(
     reason = f"the latest job has {counted(len(found), 'task') if found else 'no task'} {default.description}"
     remedy = f"Give one of: {names}" if 0 < len(found) <= SHOWN else "Give its id: `convoy tasks` lists them"
     raise BadInput("TASK", reason, remedy)
+
+
+async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> str:
+    """Return the id for a message that names none: the task that asks, the only goal, or the latest job.
+
+    Raises:
+        BadInput: no single task asks, or the text is an id, whose message was forgotten.
+    """
+    names = (state.name for job in await projection.jobs() for state in job.tasks.values())
+    if _START_OF_ID.fullmatch(text) or text in names:
+        raise BadInput(
+            "TEXT", f"it is missing, or {text!r} looks like an id", "Give an id, and then the text"
+        )
+    if is_answer:
+        return (await find_task(projection, None, UNANSWERED))[1].task.task_id
+    job = await find_job(projection, None)
+    goals = [task_id for task_id, state in job.tasks.items() if ANY_GOAL.fits(state)]
+    is_campaign = job.spec is not None and bool(job.spec.until)  # more tasks may follow
+    return goals[0] if len(goals) == 1 and not is_campaign else job.job_id
 
 
 def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]:

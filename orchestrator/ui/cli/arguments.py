@@ -23,9 +23,6 @@ class Panel(StrEnum):
 
 
 given_job = not_empty("job", JOB_ID_REMEDY)
-JobArgument = Annotated[
-    str, typer.Argument(help="The job's id, or its first characters.", callback=given_job)
-]
 JobId = Annotated[
     str | None,
     typer.Argument(help="The job's id, or its first characters. Default: the latest.", callback=given_job),
@@ -40,14 +37,6 @@ JobOrTaskId = Annotated[
 ]
 
 
-TaskArgument = Annotated[
-    str,
-    typer.Argument(
-        metavar="TASK",
-        help="The task's id, or its first characters.",
-        callback=not_empty("TASK", "`convoy tasks` lists the ids"),
-    ),
-]
 TaskId = Annotated[
     str | None,
     typer.Argument(

@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
-from codeconvoy.orchestrator.ui.cli.arguments import TaskArgument, VerboseOption
+from codeconvoy.orchestrator.ui.cli.arguments import TaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
@@ -24,19 +24,19 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
-from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.lookup import default_recipient, find_job_or_task
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 
 Recipient = Annotated[
-    str,
+    str | None,
     typer.Argument(
         metavar="TASK|JOB",
-        help="The id of a task or a job, or its first characters.",
+        help="The id of a task or a job, or its first characters. Default: the latest job, or its only goal.",
         callback=not_empty("TASK", "`convoy tasks` lists the ids"),
     ),
 ]
-TextArgument = Annotated[str, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
+TextArgument = Annotated[str | None, typer.Argument(metavar="TEXT", help="The text; - reads it from stdin.")]
 FollowUpBudget = Annotated[
     float | None,
     typer.Option(
@@ -48,8 +48,8 @@ FollowUpBudget = Annotated[
 
 
 def tell_agent(
-    task: Recipient,
-    text: TextArgument,
+    task: Recipient = None,
+    text: TextArgument = None,
     budget: FollowUpBudget = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
@@ -70,8 +70,8 @@ def tell_agent(
 
 
 def answer_agent(
-    task: TaskArgument,
-    text: TextArgument,
+    task: TaskId = None,
+    text: TextArgument = None,
     budget: FollowUpBudget = None,
     output: OutputOption = Output.TEXT,
     is_verbose: VerboseOption = False,
@@ -81,6 +81,7 @@ def answer_agent(
     If its job has ended, a new job continues the task, as for `convoy tell`.
 
     ```sh
+    convoy answer "Use SQLite"
     convoy answer 5f0c81 "Use PostgreSQL"
     ```
     """
@@ -88,13 +89,24 @@ def answer_agent(
 
 
 def _send(
-    task: str, text: str, budget: float | None, output: Output, *, is_verbose: bool, is_answer: bool
+    task: str | None,
+    given: str | None,
+    budget: float | None,
+    output: Output,
+    *,
+    is_verbose: bool,
+    is_answer: bool,
 ) -> None:
+    if task is None:
+        raise BadInput("TEXT", "it is missing", "Write what the agent should know, in quotes")
+    text = task if given is None else given
     if text == "-":
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
     was_down = not has_working_fleet(load_settings(), print_note)
     with stored_fleet(writes=True):
+        if given is None:
+            task = with_fleet(lambda fleet: default_recipient(fleet.jobs(), text, is_answer=is_answer))
         if not is_answer and (
             ruled := with_fleet(partial(_add_rule, wanted=task, text=text, budget=budget), writes=True)
         ):

@@ -12,12 +12,14 @@ from codeconvoy.orchestrator.views.lookup import (
     UNDECIDED,
     UNFINISHED,
     TaskDefault,
+    default_recipient,
     find_job,
     find_task,
 )
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.runtime.projection import protocol
 from tests.support.job_world import EDITS_ONLY, JobWorld, spec
 
@@ -87,6 +89,9 @@ def test_an_empty_id_is_refused_and_never_taken_for_the_default(
         "state a.py",
         "log a.py",
         "why a.py:1",
+        "cancel",
+        "tell hello",
+        "answer yes",
         "retry",
         "undo",
         "diff",
@@ -131,3 +136,23 @@ def test_no_id_is_the_only_task_of_the_latest_job_that_fits() -> None:
         found(ANY_GOAL)
     with pytest.raises(BadInput, match="no task with a split vote"):
         found(UNDECIDED)
+
+
+def test_a_message_without_an_id_goes_to_the_latest_job_unless_it_is_an_id() -> None:
+    def recipient(world: JobWorld, text: str, *, is_answer: bool = False) -> str:
+        jobs = Jobs("older")
+        jobs._jobs.insert(0, world.state)
+        return asyncio.run(default_recipient(cast(protocol.Jobs, jobs), text, is_answer=is_answer))
+
+    goals = tuple(TaskSpec(role="codex", goal="Do it", id=name) for name in ("paging", "rename"))
+    one, two = (JobWorld(spec(files=(), tasks=goals[:count], pipeline=EDITS_ONLY)) for count in (1, 2))
+    one.imports()
+    two.imports()
+    asking = two.waiting()[1]
+    two.answer(asking, result=Asked(question="Which?"))
+    assert recipient(one, "Keep the name") == one.waiting()[0].task_id
+    assert recipient(two, "Keep the name") == two.state.job_id
+    assert recipient(two, "yes", is_answer=True) == asking.task_id
+    for forgotten in (asking.task_id[:6], "paging"):
+        with pytest.raises(BadInput, match="looks like an id"):
+            recipient(two, forgotten)

@@ -87,11 +87,12 @@ def slow(name: str, *needs: str) -> TaskSpec:
 
 def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
     async def story(fleet):
-        await fleet.start(slow("one"), slow("two"), slow("three"), slow("last", "two"), slow("rest"))
+        job = await fleet.start(slow("one"), slow("two"), slow("three"), slow("last", "two"), slow("rest"))
         assert (await find_job_or_task(fleet.jobs(), "one"))[1].name == "one"
         assert (await find_job_or_task(fleet.jobs(), "jo"))[1] is None
         for name in ("last", "one", "two", "three", "three"):
             assert (await cancel_task(fleet, name, "too slow")).is_stopped
+        await add_rule(fleet, job, "Be brief")
         assert (await retry_task(fleet, "one")).successor is None
         fleet.released.set()
         job = await fleet.end_of("job")
@@ -110,6 +111,7 @@ def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
             await fleet.do(f"retry-{name}", (await retry_task(fleet, name)).successor)
         diff = await read_job_diff(fleet, job)
         assert (diff.files, diff.notes) == (("last", "one", "rest", "three", "two"), ())
+        assert all(texts_of(fleet.repo, "out")[path].count("Be brief") == 1 for path in diff.files)
 
     play(story)
 

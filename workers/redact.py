@@ -141,7 +141,8 @@ class Redactor:
         A secret that could be a word (`not-needed`, as the key of a server that takes any) stays: the
         answer is worked with, and a mark in its place would be a mistake in it.
         """
-        for spelling in (*self._sure, *filter(is_random, _obtained)):
+        obtained = (spelling for spelling in _obtained if spelling in answer and is_random(spelling))
+        for spelling in (*self._sure, *obtained):
             if spelling in answer and spelling not in asked:
                 answer = answer.replace(spelling, MARK)
         return answer

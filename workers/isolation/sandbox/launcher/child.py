@@ -8,6 +8,7 @@ import signal
 from collections.abc import Callable
 from typing import NoReturn
 
+from .launch_plan import LaunchPlan
 from .plan import (
     BIND,
     CHECKOUT,
@@ -20,7 +21,6 @@ from .plan import (
     READ_ONLY,
     RECURSIVE,
     REMOUNT_READ_ONLY,
-    LaunchPlan,
     SetUpError,
     call,
     libc,

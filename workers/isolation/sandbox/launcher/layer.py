@@ -6,11 +6,10 @@ If RENAMES is 1, nothing is mounted unless `renames` works here.
 """
 
 import os
-import socket
 import sys
 
-from .plan import MEMORY, NODEV, NOSUID, STAGE, STRICTATIME, SetUpError, call, libc, mount
-from .renames import pause_renames
+from .plan import MEMORY, NODEV, NOSUID, STAGE, STRICTATIME, SetUpError, call, libc, mount, send_descriptors
+from .rename_filter import pause_renames
 
 
 def main(argv: list[str]) -> None:
@@ -28,7 +27,6 @@ def main(argv: list[str]) -> None:
         lower = ":".join(f"/proc/self/fd/{os.open(path, os.O_PATH)}" for path in directories)
         options = f"userxattr,xino=off,lowerdir={lower},upperdir={STAGE},workdir={work}"
         mount("overlay", STAGE, "overlay", NOSUID | NODEV | STRICTATIME, options)
-        with socket.socket(fileno=int(number)) as worker:
-            socket.send_fds(worker, [b"!"], [os.open(STAGE, os.O_RDONLY | os.O_DIRECTORY)])
+        send_descriptors(int(number), [os.open(STAGE, os.O_RDONLY | os.O_DIRECTORY)])
     except (OSError, SetUpError) as error:
         sys.exit(str(error))

@@ -19,7 +19,8 @@ from collections.abc import Collection
 from typing import NoReturn
 
 from .child import start
-from .plan import LaunchPlan, SetUpError, libc, write_setting
+from .launch_plan import LaunchPlan
+from .plan import SetUpError, libc, write_setting
 from .usage import descendants, measure
 
 INTERRUPTS = {signal.SIGINT: signal.SIGINT, signal.SIGUSR1: signal.SIGTERM}

@@ -5,9 +5,9 @@ They exist as long as a process has a descriptor of them, so nothing has to be r
 was killed.
 """
 
+import _socket
 import fcntl
 import os
-import socket
 import struct
 import sys
 
@@ -31,6 +31,7 @@ from .plan import (
     call,
     libc,
     mount,
+    send_descriptors,
 )
 
 _SIOCSIFFLAGS, _SIOCSIFADDR, _UP = 0x8914, 0x8916, 0x1
@@ -64,26 +65,26 @@ def _make_files(size: str, files: str) -> int:
 
 def _make_sockets() -> list[int]:
     """Start the loopback device. Returns sockets of its network, which the worker may bind."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        fcntl.ioctl(any_socket, _SIOCSIFFLAGS, struct.pack("16sh14x", b"lo", _UP))
-        alias = struct.pack("16sH2x4s16x", b"lo:1", socket.AF_INET, socket.inet_aton(_SECOND_ADDRESS))
-        fcntl.ioctl(any_socket, _SIOCSIFADDR, alias)
-    return [socket.socket().detach() for _ in range(SOCKETS)]
+    any_socket = _socket.socket(_socket.AF_INET, _socket.SOCK_DGRAM)
+    fcntl.ioctl(any_socket, _SIOCSIFFLAGS, struct.pack("16sh14x", b"lo", _UP))
+    alias = struct.pack("16sH2x4s16x", b"lo:1", _socket.AF_INET, _socket.inet_aton(_SECOND_ADDRESS))
+    fcntl.ioctl(any_socket, _SIOCSIFADDR, alias)
+    return [_socket.socket().detach() for _ in range(SOCKETS)]
 
 
 def main(argv: list[str]) -> None:
     """Make everything, and send it with a `!`. Before that a `?` asks the worker to map the ids."""
     number, size, files = argv[1:]
     os.umask(0o022)
-    with socket.socket(fileno=int(number)) as worker:
-        try:
-            call("unshare", libc.unshare(NEW_USER | NEW_MOUNTS | NEW_NETWORK))
-            worker.send(b"?")
-            if not worker.recv(1):
-                return
-            _limit_namespaces()
-            made = [_make_files(size, files), *_make_sockets()]
-            spaces = [os.open(f"/proc/self/ns/{kind}", os.O_RDONLY) for kind in ("user", "mnt", "net")]
-            socket.send_fds(worker, [b"!"], [*spaces, *made])
-        except (OSError, SetUpError) as error:
-            sys.exit(f"the sandbox can't be made here: {error}")
+    worker = int(number)
+    try:
+        call("unshare", libc.unshare(NEW_USER | NEW_MOUNTS | NEW_NETWORK))
+        os.write(worker, b"?")
+        if not os.read(worker, 1):
+            return
+        _limit_namespaces()
+        made = [_make_files(size, files), *_make_sockets()]
+        spaces = [os.open(f"/proc/self/ns/{kind}", os.O_RDONLY) for kind in ("user", "mnt", "net")]
+        send_descriptors(worker, [*spaces, *made])
+    except (OSError, SetUpError) as error:
+        sys.exit(f"the sandbox can't be made here: {error}")

@@ -16,39 +16,14 @@ import stat
 import struct
 from collections.abc import Callable, Sequence
 
-from .plan import SetUpError, call, libc
+from .plan import call, libc
+from .rename_filter import RENAME, RENAMEAT2, pause_renames
 
-_SECCOMP, _RENAMEAT, _RENAMEAT2, *_RENAME = (
-    (317, 264, 316, 82) if os.uname().machine == "x86_64" else (277, 38, 276)
-)
-"""Numbers of system calls. aarch64 has no plain `rename`."""
-_SET_FILTER, _NEW_LISTENER, _WAIT_KILLABLE = 1, 0x8, 0x20
-_LOAD, _EQUAL, _RETURN, _ALLOW, _NOTIFY = 0x20, 0x15, 0x06, 0x7FFF0000, 0x7FC00000
 _RECEIVE, _SEND, _IS_VALID, _CONTINUE = 0xC0502100, 0xC0182101, 0x40082102, 1
 _NOTIFICATION = struct.Struct("=QI4xi12x6Q")
 """The layout of a notification: its id, the thread, the system call and its arguments."""
 _AT_FDCWD, _EXCHANGE, _PATH_MAX = -100, 2, 4096
 _CAPABILITIES_V3 = 0x20080522
-
-
-def pause_renames() -> int:
-    """Pause each rename of this process and its descendants. Returns the descriptor that reports them.
-
-    Raises:
-        SetUpError: renames can't be supervised here, for example below another supervisor.
-    """
-    with contextlib.suppress(FileNotFoundError), open("/proc/sys/kernel/yama/ptrace_scope") as scope:
-        if int(scope.read()) == 3:
-            raise SetUpError("kernel.yama.ptrace_scope forbids reading the arguments of system calls")
-    code = [(_LOAD, 0, 0, 0)]
-    for number in (_RENAMEAT, _RENAMEAT2, *_RENAME):
-        code += [(_EQUAL, 0, 1, number), (_RETURN, 0, 0, _NOTIFY)]
-    code.append((_RETURN, 0, 0, _ALLOW))
-    rules = ctypes.create_string_buffer(b"".join(struct.pack("=HBBI", *step) for step in code))
-    program = struct.pack("HP", len(code), ctypes.addressof(rules))
-    listener: int = libc.syscall(_SECCOMP, _SET_FILTER, _NEW_LISTENER | _WAIT_KILLABLE, program)
-    call("seccomp", listener)
-    return listener
 
 
 def supervise_renames(change_user: Callable[[], None]) -> None:
@@ -110,9 +85,9 @@ def _enter(process: int, link: str) -> None:
 
 def _moved_paths(number: int, arguments: Sequence[int]) -> list[tuple[int, int]]:
     """Return the directory descriptor and the address of each path that a call moves."""
-    if number in _RENAME:
+    if number in RENAME:
         return [(_AT_FDCWD, arguments[0])]
-    places = (0, 2) if number == _RENAMEAT2 and arguments[4] & _EXCHANGE else (0,)
+    places = (0, 2) if number == RENAMEAT2 and arguments[4] & _EXCHANGE else (0,)
     return [(ctypes.c_int(arguments[at]).value, arguments[at + 1]) for at in places]
 
 

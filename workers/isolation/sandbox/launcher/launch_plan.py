@@ -1,0 +1,40 @@
+"""The launcher's input."""
+
+from typing import NamedTuple
+
+
+class LaunchPlan(NamedTuple):
+    """The environment and the limits with which a command runs."""
+
+    worker: int
+    """Process id of the worker: the command ends with it."""
+    report: int
+    """Descriptor that reports are written to."""
+    namespaces: list[int]
+    """Descriptors of those that the opener made. With them the command is bubblewrap with its arguments.
+    Empty: there is no sandbox."""
+    stage: str
+    """`STAGE`, or without a sandbox a directory that replaces it."""
+    read_only: list[str]
+    """Directories and files that the command may read, though its user may not be allowed to reach them.
+    Number N is at `ro/N` below the stage."""
+    groups: list[tuple[list[str], str]]
+    """Names of limits (`memory`, `processes`), and the `cgroup.procs` of the group that has them."""
+    held: list[str]
+    """Limits that the user namespace has."""
+    rlimits: list[tuple[int, int]]
+    """Number and value."""
+    memory_bytes: int
+    processes: int
+    tick_seconds: float
+    """Interval between checks of the limits that the kernel does not enforce."""
+    lenient: bool
+    """True: start the command though a limit can't be set."""
+    directory: str = ""
+    """The folder of the checkout in which the command starts, if there is no sandbox."""
+    renames: bool = False
+    """Let the command rename directories of the overlay's lower layers."""
+    beside: tuple[int, ...] = ()
+    """Process ids of the launchers of the sandbox's services, which count against the same limits."""
+    has_private_writes: bool = False
+    """The command's writes to the checkout are hidden from the sandbox's other programs."""

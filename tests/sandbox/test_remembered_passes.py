@@ -7,15 +7,27 @@ from pathlib import Path
 
 import pytest
 
+from codeconvoy.schemas.events import Entry
+from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.named_checks import join_checks
+from codeconvoy.schemas.proposals import Edit, Proposed, Terms
+from codeconvoy.schemas.results import Worked
+from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.passes import VALID_SECONDS, Reuse
-from codeconvoy.workers.isolation.checkouts.snapshots import read_commit
+from codeconvoy.workers.isolation.checkouts.preparation import Preparations
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, read_commit
 from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
 from codeconvoy.workers.tasks.checks import whole_check
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
+from codeconvoy.workers.tasks.checks.gate.gate import Gate
+from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from tests.support.checkout_world import collect
+from tests.support.git_repos import repository
+from tests.support.git_world import GitWorld
 from tests.support.preparing import Project
 from tests.support.waits import WAIT_SECONDS
 
@@ -142,3 +154,30 @@ def test_one_command_writes_the_report_in_which_the_others_count_as_tests(projec
     assert check(project, {"lint": "true", "test": REPORT}, check_report="junit.xml").exit_code == 0
     without = check(project, {"lint": "true"}, check_report="junit.xml")
     assert without.exit_code == 1 and "none of its commands wrote a report" in output_of(without)
+
+
+@pytest.mark.parametrize(("content", "is_sound"), [(b"x = 2\n", True), (b"x = 1000000\n", False)])
+def test_the_gate_is_green_only_after_all_commands_have_run(
+    tmp_path: Path, content: bytes, is_sound: bool
+) -> None:
+    unseen = "n=a; test $(stat -c %s api/$n.py) -lt 10"  # it reads nothing, and does not name the file
+    line = join_checks({"syntax": "grep -q = api/*", "size": unseen})
+    world = GitWorld(repository(tmp_path / "repo", FILES))
+    world.imported(check=line, gate=GateSettings(seconds=int(WAIT_SECONDS)))
+    log, files = world.log, FileReader(world.log, world.cache)
+    checker = SandboxChecker(snapshots := Snapshots(files), Preparations(world.cache))
+    gate = Gate(files, log, RecordedChecks(checker, world.access.writer), snapshots=snapshots)
+
+    async def check_head() -> bool:
+        head = await log.view("w")
+        return (await gate.check_head(head, head.changes, WAIT_SECONDS)).passed
+
+    assert asyncio.run(check_head())
+    before, after = (Entry(blob=blob_id(one)) for one in (FILES["api/a.py"], content))
+    edit = Edit(path="api/a.py", base=before, result=after, content=content)
+    log.add(
+        world.record(Proposed(snapshot=0, edits=(edit,), terms=Terms(is_gated=True), result=Worked()), "t")
+    )
+    asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
+    assert (log.workspace.changes, log.workspace.gate.green) == (1, 0)
+    assert (asyncio.run(check_head()), log.workspace.gate.green) == (is_sound, int(is_sound))

@@ -35,7 +35,7 @@ class Quota(_Record, frozen=True, kw_only=True):
     forbids_silencing: bool = False
 
 
-class Attempt(_Record, frozen=True, kw_only=True):
+class ShareAttempt(_Record, frozen=True, kw_only=True):
     """The problems that a task was given."""
 
     task_id: str
@@ -52,7 +52,7 @@ class Share(_Record, frozen=True, kw_only=True):
     claims: tuple[int, ...]
     """See `Quota.claims`."""
     keys: tuple[int, ...] = ()
-    """See `Attempt.keys`."""
+    """See `ShareAttempt.keys`."""
     equal: int = 0
     """The number of problems with one message, if the task is to find their cause. It gets only examples."""
     attempt: int = 1
@@ -66,7 +66,7 @@ class Demand(_Record, frozen=True, kw_only=True):
     tasks: int = 0
     claims: tuple[int, ...] = ()
     """The claims of the open tasks."""
-    failed: tuple[Attempt, ...] = ()
+    failed: tuple[ShareAttempt, ...] = ()
     """The attempts that have landed nothing, the oldest first."""
     max_attempts: int = 2
     causes: tuple[int, ...] = ()

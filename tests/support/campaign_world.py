@@ -9,7 +9,7 @@ from codeconvoy.schemas.problems import Problem
 from codeconvoy.schemas.results import Imported, Worked
 from codeconvoy.schemas.tasks import CheckWork, EditWork, FindWork, ImportWork, PublishWork, Task
 from codeconvoy.workers.tasks.checks.finder.census import Census
-from codeconvoy.workers.tasks.checks.finder.listing import Listing
+from codeconvoy.workers.tasks.checks.finder.listing import ProblemList
 from codeconvoy.workers.tasks.checks.finder.sharing import answer_demand
 from tests.support.job_world import JobWorld, spec
 
@@ -24,7 +24,7 @@ def problems_in(files: int, each: int) -> list[Problem]:
 
 
 def census_of(problems: Iterable[Problem], *, is_partial: bool = False) -> Census:
-    return Census(Listing(sorted(problems, key=lambda one: (one.path, one.line)), is_partial))
+    return Census(ProblemList(sorted(problems, key=lambda one: (one.path, one.line)), is_partial))
 
 
 class CampaignWorld(JobWorld):

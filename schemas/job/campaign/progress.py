@@ -4,7 +4,7 @@ from enum import StrEnum
 
 import msgspec
 
-from codeconvoy.schemas.campaign_records import Attempt, LeftProblem
+from codeconvoy.schemas.campaign_records import LeftProblem, ShareAttempt
 from codeconvoy.schemas.job.parts import Part
 from codeconvoy.schemas.job_spec import JobSpec
 
@@ -34,7 +34,7 @@ class CountPoint(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class OpenShare(Part, frozen=True, kw_only=True):
     """A campaign's task whose unit has not ended."""
 
-    attempt: Attempt
+    attempt: ShareAttempt
     since: int
     """The time of its start, in milliseconds on a clock that stands still while the job is paused."""
 
@@ -59,7 +59,7 @@ class Campaign(Part, frozen=True, kw_only=True):
     """`ended`, and the job's changes, when the finder was last asked."""
 
     open: tuple[OpenShare, ...] = ()
-    failed: tuple[Attempt, ...] = ()
+    failed: tuple[ShareAttempt, ...] = ()
     """The attempts that have landed nothing, while some of their problems are left."""
     causes: tuple[int, ...] = ()
     """See `Demand.causes`."""

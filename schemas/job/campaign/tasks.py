@@ -8,7 +8,7 @@ and one that a task has left is found again, however that task has ended.
 from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.campaign_records import Attempt, Demand, Finder, Quota, Share
+from codeconvoy.schemas.campaign_records import Demand, Finder, Quota, Share, ShareAttempt
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.campaign.goals import count_of, goal_of
 from codeconvoy.schemas.job.campaign.progress import (
@@ -172,7 +172,7 @@ def _start_task(step: Step, share: Share) -> None:
     goal = goal_of(spec, share, earlier)
     step.send(task_id, role, "", EditWork(prepare=spec.prepare), unit=unit_id, goal=goal, quota=quota)
     step.put_unit(Unit(unit_id=unit_id, path="", stage=Stage.GENERATE, authors=(task_id,), tasks=(task_id,)))
-    attempt = Attempt(task_id=task_id, keys=share.keys, number=share.attempt)
+    attempt = ShareAttempt(task_id=task_id, keys=share.keys, number=share.attempt)
     step.change(
         campaign=campaign.updated(
             open=(*campaign.open, OpenShare(attempt=attempt, since=_running_time(step))),

@@ -12,6 +12,7 @@ KINDS = {kind.__name__ for kind in get_args(Work)}
 DISPATCH = {
     ("agents/executor.py", "execute"),
     ("checks/executor.py", "execute"),
+    ("finder/executor.py", "execute"),
     ("gate/executor.py", "execute"),
     ("git/executor.py", "execute"),
     ("merges/executor.py", "execute"),

@@ -24,7 +24,7 @@ from codeconvoy.workers.agents.contract import Agent, Answer, Context, Edits, Pl
 from codeconvoy.workers.agents.model.edit_format import EditFlaw, Mismatch, blocks_of, propose
 from codeconvoy.workers.agents.model.prompts import again, build, opening, prompt_limit, whole
 from codeconvoy.workers.agents.model.region_format import read_regions
-from codeconvoy.workers.agents.model.reply_text import Found, answer_of, json_object
+from codeconvoy.workers.agents.model.reply_text import FoundItem, answer_of, json_object
 from codeconvoy.workers.agents.validators import (
     Validator,
     keeps_definitions,
@@ -306,7 +306,7 @@ def _may_be_quoted(context: Context, reply: str) -> bool:
     return len(parts) != 1 or parts[0].item is None
 
 
-def _bare_object(lines: Sequence[str], i: int) -> Found[str] | None:
+def _bare_object(lines: Sequence[str], i: int) -> FoundItem[str] | None:
     return json_object(lines, i) if lines[i].lstrip().startswith("{") else None
 
 

@@ -27,7 +27,7 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.workers.agents.contract import FileEdit
 from codeconvoy.workers.agents.model import delimiters
 from codeconvoy.workers.agents.model.delimiters import BlockReader, Delimited, keeps_conflicts_whole, new_id
-from codeconvoy.workers.agents.model.reply_text import Found, ReplyAnswer, answer_of
+from codeconvoy.workers.agents.model.reply_text import FoundItem, ReplyAnswer, answer_of
 from codeconvoy.workers.source_code.charset import Unwritable
 from codeconvoy.workers.source_code.text import EMPTY, UNENDED, Replacement, Text, decode, encode, trimmed
 
@@ -184,15 +184,15 @@ def _read(reply: str) -> ReplyAnswer[_Item]:
     return answer
 
 
-def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> Found[_Item] | None:
+def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> FoundItem[_Item] | None:
     """Return the block, or other thing that counts, which begins on a line."""
     line = lines[i]
     if (block := blocks.read(lines, i)) and not block.kind.startswith("REGION"):
-        return Found(block, 1 if block.closer else len(block.body) + 2)
+        return FoundItem(block, 1 if block.closer else len(block.body) + 2)
     if delimiters.closes(line):
-        return Found(_Stray(line.strip()), 1)
+        return FoundItem(_Stray(line.strip()), 1)
     if _NO_CHANGES.match(line):
-        return Found(_NoChanges(), 1)
+        return FoundItem(_NoChanges(), 1)
     return None
 
 

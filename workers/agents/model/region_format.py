@@ -26,7 +26,7 @@ from codeconvoy.workers.agents.model.edit_format import (
     EditFlaw,
     Mismatch,
 )
-from codeconvoy.workers.agents.model.reply_text import Found, answer_of
+from codeconvoy.workers.agents.model.reply_text import FoundItem, answer_of
 from codeconvoy.workers.merge.regions import PartialMerge
 from codeconvoy.workers.merge.regions import lines as byte_lines
 from codeconvoy.workers.source_code.charset import Charset, Unwritable, charset_of
@@ -141,16 +141,16 @@ class _Conflict:
     reason: str
 
 
-def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> Found[Delimited | _Conflict | str] | None:
+def _item(blocks: BlockReader, lines: Sequence[str], i: int) -> FoundItem[Delimited | _Conflict | str] | None:
     """Return the region's block, the conflict, or the end of no block on a line."""
     if block := blocks.read(lines, i):
         if not block.kind.startswith("REGION"):
             return None
-        return Found(block, 1 if block.closer else len(block.body) + 2)
+        return FoundItem(block, 1 if block.closer else len(block.body) + 2)
     if delimiters.closes(lines[i]):
-        return Found(lines[i].strip(), 1)
+        return FoundItem(lines[i].strip(), 1)
     if said := _CONFLICT.match(lines[i]):
-        return Found(_Conflict(int(said[1] or 0), said[2].strip() or "no reason is given"), 1)
+        return FoundItem(_Conflict(int(said[1] or 0), said[2].strip() or "no reason is given"), 1)
     return None
 
 

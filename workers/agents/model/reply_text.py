@@ -52,7 +52,7 @@ SUMMARY = re.compile(r"SUMMARY:\s*(.*)")
 
 
 @dataclass(frozen=True, slots=True)
-class Found(Generic[T]):
+class FoundItem(Generic[T]):
     """An item that a format's reader has found at the beginning of some lines."""
 
     item: T
@@ -97,7 +97,7 @@ class ReplyAnswer(Generic[T]):
         return next((each[1].strip() for each in found if each), "")
 
 
-Reader = Callable[[Sequence[str], int], Found[T] | None]
+Reader = Callable[[Sequence[str], int], FoundItem[T] | None]
 """Reads the item that begins on a line, if one does."""
 
 
@@ -225,7 +225,7 @@ def _is_talk(line: str) -> bool:
     return not SUMMARY.match(line) and (len(line) > _MAX_PATH_CHARS or not _PATH.fullmatch(line))
 
 
-def json_object(lines: Sequence[str], i: int) -> Found[str] | None:
+def json_object(lines: Sequence[str], i: int) -> FoundItem[str] | None:
     """Return the JSON object that begins on a line, if one does. For `answer_of`."""
     line = lines[i]
     for at in (found.start() for found in islice(_OBJECT.finditer(line), MAX_OBJECTS)):
@@ -235,5 +235,5 @@ def json_object(lines: Sequence[str], i: int) -> Found[str] | None:
         except (ValueError, RecursionError):
             continue
         size = text.count("\n", 0, end) + 1
-        return Found(text[:end], size, line[:at], text[end:].partition("\n")[0])
+        return FoundItem(text[:end], size, line[:at], text[end:].partition("\n")[0])
     return None

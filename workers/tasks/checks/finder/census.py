@@ -6,7 +6,7 @@ from hashlib import blake2b
 from typing import NamedTuple
 
 from codeconvoy.schemas.problems import Problem
-from codeconvoy.workers.tasks.checks.finder.listing import Listing
+from codeconvoy.workers.tasks.checks.finder.listing import ProblemList
 
 _DIGEST_BITS = 52
 """Every reader of JSON keeps such a number exactly."""
@@ -30,7 +30,7 @@ class Counted(NamedTuple):
 class Census:
     """A listing that can be compared with that of another tree."""
 
-    def __init__(self, listing: Listing) -> None:
+    def __init__(self, listing: ProblemList) -> None:
         self.is_partial = listing.is_partial
         self.problems: list[Counted] = []
         """In the order of their paths and lines."""

@@ -77,7 +77,7 @@ class FinderRun:
 
 
 @dataclass(frozen=True, slots=True)
-class Listing:
+class ProblemList:
     """The problems of one tree."""
 
     problems: Sequence[Problem]
@@ -91,7 +91,7 @@ def named_reports(command: str, directory: str, files: Container[str]) -> list[s
     return [path for path in dict.fromkeys(paths) if path not in files and not path.startswith(("/", ".."))]
 
 
-def read_listing(run: FinderRun, files: Collection[str]) -> Listing:
+def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     """Return the problems that a finder has listed in a tree with these files, ordered by path and line.
 
     Raises:
@@ -118,7 +118,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> Listing:
         _require_clean_run(run, stdout if reported is None else "", stderr)
     problems = sorted(map(_shorten, problems), key=lambda one: (one.path, one.line))
     has_stopped = any(map(_STOPPED_EARLY.search, (stdout, stderr)))
-    return Listing(
+    return ProblemList(
         problems, bool(problems) and (has_stopped or any(_SYNTAX_ERROR.match(one.text) for one in problems))
     )
 

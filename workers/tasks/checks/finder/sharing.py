@@ -12,7 +12,7 @@ from math import ceil
 
 import msgspec
 
-from codeconvoy.schemas.campaign_records import Attempt, Demand, LeftProblem, Share
+from codeconvoy.schemas.campaign_records import Demand, LeftProblem, Share, ShareAttempt
 from codeconvoy.schemas.results import Found
 from codeconvoy.workers.tasks.checks.finder.census import Census, Counted
 
@@ -76,11 +76,13 @@ def share_out(census: Census, demand: Demand) -> Iterator[Share]:
             yield _share_of(part, attempt)
 
 
-def _latest_attempts(demand: Demand) -> Mapping[int, Attempt]:
+def _latest_attempts(demand: Demand) -> Mapping[int, ShareAttempt]:
     return {key: attempt for attempt in demand.failed for key in attempt.keys}
 
 
-def _common_messages(census: Census, demand: Demand, failed: Mapping[int, Attempt]) -> list[list[Counted]]:
+def _common_messages(
+    census: Census, demand: Demand, failed: Mapping[int, ShareAttempt]
+) -> list[list[Counted]]:
     """Return the problems of each message that may have one cause, the most frequent first."""
     by_message: dict[int, list[Counted]] = {}
     for one in census.problems:
@@ -121,7 +123,7 @@ def _parts(problems: Sequence[Counted], size: int) -> Iterator[Sequence[Counted]
     return (problems[start : start + length] for start in range(0, len(problems), length))
 
 
-def _share_of(problems: Sequence[Counted], earlier: Attempt | None = None) -> Share:
+def _share_of(problems: Sequence[Counted], earlier: ShareAttempt | None = None) -> Share:
     return Share(
         problems=tuple(one.problem for one in problems),
         claims=tuple(dict.fromkeys(one.identity for one in problems)),

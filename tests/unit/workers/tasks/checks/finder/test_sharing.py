@@ -1,7 +1,7 @@
 """Cutting problems into tasks."""
 
 from codeconvoy.schemas.answers import Answer, AnswerKind
-from codeconvoy.schemas.campaign_records import MAX_PROBLEMS, Attempt, Demand
+from codeconvoy.schemas.campaign_records import MAX_PROBLEMS, Demand, ShareAttempt
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.job.campaign.tasks import MAX_KEYS, MAX_TASKS
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
@@ -45,12 +45,15 @@ def test_a_claim_follows_its_problem_to_another_line():
 def test_a_failed_part_of_a_file_does_not_use_up_the_attempts_of_its_equal_problems():
     problems = [Problem("a.py", line, "same") for line in range(1, 41)]
     first, second = shares_of(problems)
-    assert shares_of(problems, failed=(Attempt(task_id="t", keys=first.keys, number=2),)) == [second]
+    assert shares_of(problems, failed=(ShareAttempt(task_id="t", keys=first.keys, number=2),)) == [second]
 
 
 def test_an_attempt_is_forgotten_with_its_problems_unless_they_may_be_hidden():
     (share,) = shares_of(problems_in(1, 3))
-    demand, others = Demand(failed=(Attempt(task_id="t", keys=share.keys),)), [Problem("b.py", 1, "syntax")]
+    demand, others = (
+        Demand(failed=(ShareAttempt(task_id="t", keys=share.keys),)),
+        [Problem("b.py", 1, "syntax")],
+    )
     assert answer_demand(census_of(others), demand, 0).settled == ("t",)
     assert answer_demand(census_of(others, is_partial=True), demand, 0).settled == ()
 

@@ -4,11 +4,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.campaign import campaign_of
 from codeconvoy.orchestrator.views.conflicts import OpenConflict, awaits_resolution, conflict_of
 from codeconvoy.orchestrator.views.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.left_work import may_have_draft
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobStatus
 
@@ -29,9 +31,12 @@ class Attention:
     """The ids of the failed tasks whose agents leave drafts."""
     is_stranded: bool
     """The job has ended with work left, though none of its tasks has failed."""
+    has_pilot: bool = False
+    """The job is a campaign that waits for the approval of its pilot."""
 
     def __len__(self) -> int:
-        return sum(map(len, (self.questions, self.decisions, self.conflicts, self.failed))) + self.is_stranded
+        listed = self.questions, self.decisions, self.conflicts, self.failed
+        return sum(map(len, listed)) + self.is_stranded + self.has_pilot
 
 
 async def is_rescued(fleet: Fleet, state: TaskState) -> bool:
@@ -48,8 +53,12 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
     states = [] if is_settled else [one for one in job.tasks.values() if one.task.task_id not in continued]
     # A failed reviewer needs nobody: either the others decide, or the author's task fails.
     failed = [one for one in states if one.status is TaskStatus.FAILED and not (one.question or one.author)]
+    if campaign := campaign_of(job):  # it hands the problems of a failed task out again, or reports them
+        failed = []
     checked = [one for one in failed[: 4 * MAX_FAILED] if not await is_rescued(fleet, one)]
-    has_failures = any(one.status is TaskStatus.FAILED and not one.author for one in job.tasks.values())
+    has_failures = not campaign and any(
+        one.status is TaskStatus.FAILED and not one.author for one in job.tasks.values()
+    )
     return Attention(
         job,
         questions=[one for one in states if one.question],
@@ -58,4 +67,5 @@ async def read_attention(fleet: Fleet, job: JobState, continued: Collection[str]
         failed=[*checked, *failed[4 * MAX_FAILED :]],
         rescuable={one.task.task_id for one in checked if may_have_draft(fleet, one)},
         is_stranded=job.ended and not (is_settled or has_failures),
+        has_pilot=campaign is not None and campaign.pilot is Pilot.WAITING,
     )

@@ -33,6 +33,10 @@ options = {{ argv = ["{agents}/claude"], base_url = "{url}" }}
 [roles.codex]
 model = "gpt-5.4"
 options = {{ argv = ["{agents}/codex"], base_url = "{url}/v1", price_in = 3, price_out = 15 }}
+[roles.fixer]
+kind = "edit"
+provider = "agent"
+options = {{ argv = ["sh", "-c", "grep -o ' [abc].py' | sort -u | xargs -r sed -i 's/  # TODO//'"] }}
 """
 DEFAULTS = b'agent = "claude-code"\ncheck = "echo checking; ! grep -rs BROKEN notes.txt"\nbudget = 50\n'
 CALL_USD = 0.015
@@ -85,7 +89,7 @@ def world(kafka, redis_server, tmp_path_factory):
         with Fleet(kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys) as fleet:
             board = Command(project, ["board"], fleet.environment)
             try:
-                fleet.share(*CORE, "claude-code", "codex")
+                fleet.share(*CORE, "claude-code", "codex", "fixer")
                 yield World(fleet, server, model, project, printed_link(board))
                 assert "Traceback" not in board.errors()
             finally:
@@ -155,7 +159,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     page.get_by_role("link", name="New job").click()
     expect(page.get_by_label("Budget in dollars")).to_have_value("50")
     expect(page.get_by_role("group", name="Agents").get_by_label("claude-code")).to_be_checked()
-    expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(2)
+    expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(3)
     page.get_by_text("can't run now").click()
     expect(page.locator(".unable")).to_contain_text("convoy worker aider")
     inspect(page, "new-job")
@@ -343,6 +347,50 @@ def test_a_job_is_cancelled_and_retried(world, page, place):
     retry_id = shown_job(page, job_id)
     assert files_of(place, retry_id)["notes.txt"] == b"one\ntwo\n"
     assert repeat(page, retried)[1]["url"] == f"/jobs/{retry_id}"
+
+
+def test_a_task_is_stopped_and_continued_while_its_job_goes_on(world, page, place):
+    tasks = (task(f"Write {name}", f"RUN echo {name} >> {name}", f"HOLD {name}") for name in ("wild", "calm"))
+    job_id = place.fleet.submit(place.job(*tasks, budget={"usd": 20}))
+    world.model.wait_until_held("wild", "calm")
+    page.goto(f"/jobs/{job_id}")
+    lane(page, "Write wild").get_by_role("link").click()
+    click(page, "Stop task")
+    expect(page.locator("#heading .badge")).to_have_text("stopped")
+    expect(page.get_by_role("region", name="Draft")).to_contain_text("+wild")
+    inspect(page, "task-stopped")
+    world.model.released["wild"].set()
+    continued = click(page, "Continue task")
+    expect(page.locator("#heading .badge")).to_have_text("landed")
+    assert repeat(page, continued)[1]["message"] == "It was continued already."
+    world.model.released["calm"].set()
+    assert files_of(place, job_id).keys() >= {"wild", "calm"}
+    page.goto(f"/jobs/{job_id}")
+    spent = place.fleet.job(job_id).ledger.spent.usd
+    assert float(page.locator("#total").inner_text().partition("$")[2]) == pytest.approx(spent, abs=0.005)
+
+
+def test_a_pilot_is_approved_beside_its_diff_and_the_count_falls(page, place):
+    files = {
+        f"{name}.py": "".join(f"{name}{n} = {n}  # TODO\n" for n in range(30)).encode() for name in "abcd"
+    }
+    repository(place.directory / "repo", files)
+    pipeline = {"generate": ["fixer"], "review": [], "test": []}
+    fields = {"goal": "Finish what is left", "until": "git grep -n TODO", "pilot": 1, "pipeline": pipeline}
+    job_id = place.fleet.submit(place.job(**fields))
+    page.locator(f"#pilot-{job_id}").get_by_role("link", name="Review and decide").click()
+    expect(page.locator("#pilot .removed").first).to_contain_text("TODO")
+    expect(page.locator("#pilot")).to_contain_text("At the pilot's pace")
+    page.get_by_label("A rule for all agents").fill("Keep the **numbers**")
+    repeat(page, click(page, "Add rule"))
+    expect(page.locator(".rule strong")).to_have_text(["numbers"])
+    inspect(page, "campaign-pilot")
+    click(page, "Approve, and do the rest")
+    left = b"".join(files_of(place, job_id, "partial").values()).count(b"TODO")
+    expect(page.locator("#campaign .left")).to_have_text(f"{left} of 120")
+    expect(page.locator("#resisted")).to_contain_text("d.py:1")
+    expect(page.locator("#result")).to_contain_text("3 files changed")
+    inspect(page, "campaign-ended")
 
 
 def test_the_draft_of_a_failed_task_is_rescued(page, place):

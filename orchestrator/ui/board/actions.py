@@ -8,15 +8,15 @@ from functools import partial
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.actions.apply import ApplyOutcome, apply, find_apply_target
-from codeconvoy.orchestrator.actions.cancel import cancel
+from codeconvoy.orchestrator.actions.cancel import cancel, cancel_task
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.actions.rescue import rescue
 from codeconvoy.orchestrator.actions.resolve import resolve
-from codeconvoy.orchestrator.actions.retry import retry
+from codeconvoy.orchestrator.actions.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.submit import preview, submit
-from codeconvoy.orchestrator.actions.tell import about_line, tell
+from codeconvoy.orchestrator.actions.tell import about_line, add_rule, tell
 from codeconvoy.orchestrator.actions.undo import undo
-from codeconvoy.orchestrator.actions.vote import cast_vote
+from codeconvoy.orchestrator.actions.vote import approve_pilot, cast_vote
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.board.forms import Form
@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.ui.board.urls import change_url, conflict_url, job_
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.conflict_sides import Side
 from codeconvoy.orchestrator.views.job_result import read_job_changes
-from codeconvoy.orchestrator.views.lookup import latest_retry
+from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
@@ -74,6 +74,21 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
         remedy = "Only a job that has ended with work left can be retried"
         raise BadInput("job", f"it is {job.status}", remedy)
     return await _start(visit, spec, "A new job continues the unfinished tasks.")
+
+
+async def give_rule(visit: Visit, form: Form) -> ActionResult:
+    """Give a rule to all agents of a job, as `convoy tell JOB` does."""
+    job, text = await visit.job(), form.text("text")
+    if all(rule.text != text for rule in job.rules):
+        await add_rule(visit.fleet, job, text)
+    return ActionResult("Running and later agents get the rule.", job_url(job.job_id))
+
+
+async def accept_pilot(visit: Visit, form: Form) -> ActionResult:
+    """Let a campaign go on after its pilot, as `convoy approve JOB` does."""
+    job = await visit.job()
+    await approve_pilot(visit.fleet, job.job_id)
+    return ActionResult("Approved. The campaign goes on.", job_url(job.job_id))
 
 
 async def apply_job(visit: Visit, form: Form) -> ActionResult:
@@ -128,6 +143,30 @@ async def send_message(visit: Visit, form: Form) -> ActionResult:
     return ActionResult(
         "This message was sent already." if told.is_repeated else "Sent.", task_url(told.task)
     )
+
+
+async def stop_task(visit: Visit, form: Form) -> ActionResult:
+    """Stop the agent of one task, as `convoy cancel TASK` does."""
+    _, state = await visit.task()
+    stopped = await cancel_task(visit.fleet, state.task.task_id)
+    message = "Stopped. Its edits are kept." if stopped.is_stopped else f"{stopped.summary}."
+    return ActionResult(message, task_url(stopped.state.task))
+
+
+async def continue_task(visit: Visit, form: Form) -> ActionResult:
+    """Continue a stopped or failed task, as `convoy retry TASK` does."""
+    _, state = await visit.task()
+    task = state.task
+    if (later := continuations(await visit.jobs()).get(task.task_id)) is not None:
+        return ActionResult("This job continues it already.", job_url(later.job_id), leaves_page=True)
+    if task.round != form.number("round"):
+        return ActionResult("It was continued already.", task_url(task))
+    retried = await retry_task(visit.fleet, task.task_id)
+    if retried.is_ending:
+        raise BadInput("job", "it is ending", "Try again after its end")
+    if retried.successor is not None:
+        return await _start(visit, retried.successor, "A new job continues the task.")
+    return ActionResult("Its agent goes on.", task_url(task))
 
 
 async def vote(visit: Visit, form: Form) -> ActionResult:

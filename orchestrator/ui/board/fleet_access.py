@@ -49,6 +49,7 @@ class FleetSession:
         self.fleet, self.timelines = fleet, Timelines(fleet)
         self._stores = [fleet.store(name) for name in (JOBS, WORKSPACES, RESULTS)]
         self._cache = LRUCache[Hashable, tuple[Hashable, Any]](MAX_CACHED)
+        self._readings: set[asyncio.Task[Any]] = set()
         self._broker_error: ConvoyError | None = None
         self._asked_at: float | None = None
         self._probing = asyncio.create_task(self._probe_broker())
@@ -95,8 +96,33 @@ class FleetSession:
         self._cache[name] = version, value
         return value
 
+    async def cached_slowly(
+        self, name: Hashable, version: Hashable, read: Callable[[Fleet], Awaitable[T]], seconds: float
+    ) -> T | None:
+        """Like `cached`, but return None after `seconds`. The reading goes on, for a later call."""
+
+        async def run() -> T:
+            async with scoped(self.fleet) as fleet:
+                return await read(fleet)
+
+        async def start() -> asyncio.Task[T]:
+            self.check_broker()
+            self._readings.add(task := asyncio.create_task(run()))
+            task.add_done_callback(self._readings.discard)
+            task.add_done_callback(lambda done: done.cancelled() or done.exception())  # if nobody asks again
+            return task
+
+        task = await self.cached(name, version, start)
+        if not (await asyncio.wait([task], timeout=seconds))[0]:
+            return None
+        if task.exception() is not None:
+            self._cache.pop(name, None)
+        return task.result()
+
     async def close(self) -> None:
         """Stop all background work."""
+        for task in self._readings:
+            task.cancel()
         self._probing.cancel()
         self.timelines.cancel()
 

@@ -44,6 +44,12 @@ class _Renderer(RendererHTML):
 
     td_open = th_open
 
+    def em_open(self, tokens: Sequence[Token], idx: int, options: OptionsDict, env: EnvType) -> str:
+        markup = tokens[idx].markup  # underscores are more often a part of a name, as in __init__.py
+        return markup if markup.startswith("_") else self.renderToken(tokens, idx, options, env)
+
+    em_close = strong_open = strong_close = em_open
+
 
 def _highlight(code: str, language: str, attributes: str) -> str:
     return "\n".join(map(as_html, lex(code.removesuffix("\n").split("\n"), language.lower())))

@@ -13,7 +13,8 @@ from codeconvoy.orchestrator.ui.board import text, urls
 from codeconvoy.orchestrator.ui.board.markdown import render_markdown
 from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
-from codeconvoy.orchestrator.views.cost import budget_line, cost_of
+from codeconvoy.orchestrator.views.cost import budget_line, cents, cost_of
+from codeconvoy.orchestrator.views.sentences import sentence
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -44,14 +45,14 @@ class Renderer:
         helpers = (
             *(urls.job_url, urls.task_url, urls.change_url, urls.file_url, urls.conflict_url),
             *(text.ago, text.short_duration, text.terminal_text, text.money),
-            *(counted, dollars, budget_line, cost_of, describe_findings, kind_of),
+            *(counted, dollars, budget_line, cents, cost_of, sentence, describe_findings, kind_of),
             *(titles.first_line, titles.task_title, titles.job_title),
         )
         self._templates.globals |= {helper.__name__: helper for helper in helpers}
         self._templates.globals["markdown"] = self._markdown
         self._templates.globals["can_act"] = not is_read_only
         # The largest page would otherwise spend a quarter of its first load on this.
-        for name in ("parts", "actions", "needs", "timeline", "job"):
+        for name in ("parts", "actions", "needs", "timeline", "diff", "result", "campaign", "job"):
             self._templates.get_template(f"{name}.html")
 
     def _markdown(self, source: str) -> Markup:

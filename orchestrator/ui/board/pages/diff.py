@@ -58,7 +58,7 @@ class DiffSection:
 def recipient_of(job: JobState, state: TaskState) -> Recipient | None:
     """Return who gets comments on the edits that a task has made or judges; None if nobody takes them."""
     author = judged_author(job, state)
-    is_over = author.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
+    is_over = not author.is_stopped and author.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
     return Recipient(job, author) if kind_of(author.task.work).takes_messages and not is_over else None
 
 

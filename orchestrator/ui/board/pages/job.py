@@ -1,9 +1,10 @@
 """The page of a job: its result, timeline and changes, and the files that several agents touch."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
-from codeconvoy.orchestrator.ui.board.pages.lanes import Lane, lanes_of, read_lanes, read_view
+from codeconvoy.orchestrator.ui.board.axis import TimeAxis
+from codeconvoy.orchestrator.ui.board.curve import curve_of
+from codeconvoy.orchestrator.ui.board.pages.lanes import TimelineLane, lanes_of, read_lanes, read_view
 from codeconvoy.orchestrator.ui.board.pages.result import read_result
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.attention import MAX_FAILED, read_attention
@@ -21,35 +22,12 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.runtime.projection.protocol import Change
 
-LANES_PER_PAGE, CHANGES_PER_PAGE, MAX_SHARED_FILES = 100, 25, 25
-FILTERS: Mapping[str, Callable[[Lane], bool]] = {
+LANES_PER_PAGE, CHANGES_PER_PAGE, MAX_SHARED_FILES, MAX_PROBLEMS = 100, 25, 25, 50
+FILTERS: Mapping[str, Callable[[TimelineLane], bool]] = {
     "all": lambda lane: True,
     "open": lambda lane: lane.is_open,
     "failed": lambda lane: lane.status == TaskStatus.FAILED,
 }
-_TICK_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 21_600, 43_200, 86_400)
-_MAX_TICKS = 5
-
-
-@dataclass(frozen=True, slots=True)
-class TimeAxis:
-    """Maps times, in milliseconds since the epoch, to percent of the timeline's width."""
-
-    start: int
-    end: int
-
-    def x(self, at: int | None) -> float:
-        """Return the position of a time. None is the end."""
-        share = 1 if at is None else (at - self.start) / max(1, self.end - self.start)
-        return round(100 * min(1, max(0, share)), 2)
-
-    def ticks(self) -> list[tuple[float, str]]:
-        """Return the positions and labels of a few round times."""
-        seconds = (self.end - self.start) / 1000
-        step = next((one for one in _TICK_SECONDS if seconds <= one * _MAX_TICKS), int(seconds / _MAX_TICKS))
-        size, unit = (1, "s") if step < 60 else (60, "min") if step < 3_600 else (3_600, "h")
-        times = range(0, int(0.93 * seconds) + 1, step)  # the last label needs room
-        return [(self.x(self.start + 1000 * at), f"{at // size} {unit}") for at in times]
 
 
 async def show(visit: Visit) -> PageView:
@@ -69,9 +47,11 @@ async def show(visit: Visit) -> PageView:
     green, landed_at = _last_green(job, gate), _landing_times(view, changes)
     lanes = await read_lanes(visit, view, listed[paged.first : paged.end])
     axis = TimeAxis(job.submitted_at, job.updated_at if job.ended else max(job.updated_at, fleet.now()))
+    needs, campaign = await read_attention(fleet, job, continued), view.campaign
+    result = await read_result(visit, job) if job.ended or needs.has_pilot else None
     values = {
         "job": job,
-        "needs": await read_attention(fleet, job, continued),
+        "needs": needs,
         "max_failed": MAX_FAILED,
         "continued_by": continued.get(job.job_id),
         "view": view,
@@ -84,7 +64,10 @@ async def show(visit: Visit) -> PageView:
         "smallest": min((lane.usd for lane in lanes if lane.usd), default=1.0),
         "query": visit.query,
         "family": related_jobs(job, jobs),
-        "result": await read_result(visit, job),
+        "result": result,
+        "campaign": campaign,
+        "curve": curve_of(campaign, axis, has_ended=job.ended) if campaign else None,
+        "max_problems": MAX_PROBLEMS,
         "is_complete": view.has_whole_history,
         "paged": paged,
         "chosen": chosen,
@@ -99,7 +82,7 @@ async def show(visit: Visit) -> PageView:
         "shared": _shared_files(view, changes),
         "max_shared": MAX_SHARED_FILES,
     }
-    is_quiet = job.ended and view.has_whole_history
+    is_quiet = job.ended and view.has_whole_history and not (result and result.is_reading)
     return PageView("job.html", job_title(job), values, QUIET_SECONDS if is_quiet else LIVE_SECONDS)
 
 

@@ -14,14 +14,14 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.preflight import is_preflight
 from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.results import Planned
+from codeconvoy.schemas.results import Found, Planned
 from codeconvoy.schemas.tasks import Task
 
 _URGENCY = {state: place for place, state in enumerate(GoalState)}
 
 
 @dataclass(frozen=True, slots=True)
-class Lane:
+class TimelineLane:
     """A row of the timeline: a task, and the reviews and tests of its work, which are folded under it."""
 
     task: TaskView
@@ -54,7 +54,7 @@ class Lane:
         return self.goal.state.is_open if self.goal else self.task.state.status.is_open
 
 
-def lanes_of(view: JobView, page_size: int) -> list[Lane]:
+def lanes_of(view: JobView, page_size: int) -> list[TimelineLane]:
     """Return a folded lane for each author, between the job's own first and last tasks.
 
     If they need several pages, the most urgent goals come first.
@@ -63,7 +63,7 @@ def lanes_of(view: JobView, page_size: int) -> list[Lane]:
     if len(goals) > page_size:
         goals.sort(key=lambda goal: _URGENCY[goal.state])
     of_goals = [
-        Lane(
+        TimelineLane(
             author,
             goal if len(goal.authors) == 1 else None,
             goal.helpers if author is goal.authors[-1] else (),
@@ -73,12 +73,12 @@ def lanes_of(view: JobView, page_size: int) -> list[Lane]:
     ]
     own = [task for task in view.tasks if not task.state.unit and _has_lane(task.state)]
     first, last = (
-        [Lane(task) for task in own if _is_first(task.state) is wanted] for wanted in (True, False)
+        [TimelineLane(task) for task in own if _is_first(task.state) is wanted] for wanted in (True, False)
     )
     return [*first, *of_goals, *last]
 
 
-async def read_lanes(visit: Visit, view: JobView, folded: Sequence[Lane]) -> list[Lane]:
+async def read_lanes(visit: Visit, view: JobView, folded: Sequence[TimelineLane]) -> list[TimelineLane]:
     """Return the rows of these lanes. The URL names the one that is unfolded."""
     lanes = []
     for lane in folded:
@@ -87,7 +87,7 @@ async def read_lanes(visit: Visit, view: JobView, folded: Sequence[Lane]) -> lis
         lanes.append(replace(lane, task=await read_lane(visit, view, state), is_unfolded=is_unfolded))
         for helper in lane.helpers if is_unfolded else ():
             task, version = await read_lane(visit, view, helper.state), version_seen(view, helper.state)
-            lanes.append(Lane(task, is_helper=True, version=version))
+            lanes.append(TimelineLane(task, is_helper=True, version=version))
     return lanes
 
 
@@ -116,8 +116,9 @@ async def _began(visit: Visit, task: Task) -> int:
 
 
 def _has_lane(state: TaskState) -> bool:
-    """Reading and publishing the repository is shown only if it is in trouble."""
-    return state.task.role != GIT_ROLE or bool(state.troubles) or state.status is TaskStatus.FAILED
+    """Reading and publishing the repository, and the runs of a finder, are shown only in trouble."""
+    is_routine = state.task.role == GIT_ROLE or kind_of(state.task.work).result is Found
+    return not is_routine or bool(state.troubles) or state.status is TaskStatus.FAILED
 
 
 def _is_first(state: TaskState) -> bool:

@@ -1,4 +1,4 @@
-"""The result of a job that has ended: its whole diff, and what the visitor can do with it."""
+"""The result of a job: its whole diff, and what the visitor can do with it."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -6,8 +6,15 @@ from dataclasses import dataclass
 from functools import partial
 
 from codeconvoy.orchestrator.actions.apply import ApplyTarget, find_apply_target
+from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
-from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, Recipient, diff_section, recipient_of
+from codeconvoy.orchestrator.ui.board.pages.diff import (
+    FILES_PER_PAGE,
+    DiffSection,
+    Recipient,
+    diff_section,
+    recipient_of,
+)
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.job_result import JobChanges, diff_of, read_job_changes, writer_of
 from codeconvoy.orchestrator.views.job_view import JobView
@@ -16,12 +23,17 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.results import PullRequestLink
 
+PATIENCE_SECONDS = 5.0
+"""How long a page waits for a small diff."""
+
 
 @dataclass(frozen=True, slots=True)
 class ShownResult:
     """The work of a job, with that of its retries and follow-ups."""
 
     diff: DiffSection
+    is_reading: bool
+    """The diff is large, and follows live."""
     unread: str
     """Why the diff can't be read now; empty if it can."""
     notes: Sequence[str]
@@ -39,25 +51,26 @@ class ShownResult:
 
 
 async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
-    """Return the result of a job; None if it is still running, or nothing has landed."""
-    if not job.ended:
-        return None
+    """Return the result of a job; None if nothing has landed."""
     read = partial(read_job_changes, visit.fleet, job)
     found = await visit.session.cached(("changes", job.job_id), visit.offsets, read)
     if found.workspace is None or not found.own:
         return None
-    unread, files, notes = "", list[FileDiff](), found.notes
+    unread, loaded, own = "", None, found.own
+    patience = PATIENCE_SECONDS if sum(len(change.files) for change in own) <= FILES_PER_PAGE else 0
     try:
-        version = found.own[-1].number, tuple(notes)
-        files, notes = await visit.from_log(
-            ("result", job.job_id), version, partial(_read_diff, visit, found)
+        version = own[-1].number, tuple(found.notes)
+        loaded = await visit.session.cached_slowly(
+            ("result", job.job_id), version, partial(_read_diff, found), patience
         )
     except ConvoyError as error:  # the rest of the page needs only Redis
         unread = str(error)
+    files, notes = loaded or ([], found.notes)
     diff, published = diff_section(visit, "result", files), found.workspace.published
-    may_apply = visit.options.is_personal and not visit.options.is_read_only
+    may_apply = job.ended and visit.options.is_personal and not visit.options.is_read_only
     return ShownResult(
         diff=diff,
+        is_reading=loaded is None and not unread,
         unread=unread,
         notes=notes,
         weakening=[state for one in found.jobs for state in JobView(one).weakening_tasks],
@@ -73,8 +86,8 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
     )
 
 
-async def _read_diff(visit: Visit, found: JobChanges) -> tuple[list[FileDiff], list[str]]:
-    diff = await diff_of(visit.fleet, found, with_binary=False)
+async def _read_diff(found: JobChanges, fleet: Fleet) -> tuple[list[FileDiff], list[str]]:
+    diff = await diff_of(fleet, found, with_binary=False)
     return await asyncio.to_thread(split_diff, diff.patch.decode(errors="replace")), list(diff.notes)
 
 

@@ -68,7 +68,8 @@ async def show(visit: Visit) -> PageView:
         *((mark.at, mark.kind, mark.text) for mark in lane.marks),
         *((span.start, span.phase, span.why) for span in lane.spans),
     ]
-    is_author = kind_of(task.work).takes_messages
+    is_author, rescued = kind_of(task.work).takes_messages, await is_rescued(fleet, state)
+    recipient = recipient_of(job, state)
     values = {
         "job": job,
         "state": state,
@@ -84,14 +85,16 @@ async def show(visit: Visit) -> PageView:
         "has_transcript": bool(transcript),
         "calls": () if transcript else await turns_of(fleet.prompts(), task.workspace, task.task_id),
         "diffs": [(title, number, diff_section(visit, str(number), files)) for title, number, files in diffs],
-        "recipient": recipient_of(job, state),
+        "recipient": recipient,
+        "is_author": is_author,
+        "is_rescued": rescued,
         "query": visit.query,
         "runs": [(version_in(lane.spans, round_), run, is_cut) for round_, run, is_cut in outputs],
         "unread": unread,
-        "takes_messages": is_author and state.status not in (TaskStatus.CANCELLED, TaskStatus.SKIPPED),
+        "takes_messages": is_author and recipient is not None,
         "can_rescue": may_have_draft(fleet, state)
         and any(not number for _, number, _ in diffs)
-        and not await is_rescued(fleet, state),
+        and not rescued,
         "continued_by": continued.get(task.task_id) or continued.get(job.job_id),
     }
     is_quiet = not state.status.is_open and view.has_whole_history and not unread

@@ -76,6 +76,7 @@ def test_markdown_is_rendered():
     assert (found.text("strong"), found.text("t-keyword"), found.text("td")) == ("Donea", "ifpass", "d")
     assert found.text("pre") == "if a < b: pass"
     assert [attrs["href"] for tag, attrs in found.elements if tag == "a"] == ["https://e.org"]
+    assert Parsed(render_markdown("See __init__.py")).text().strip() == "See __init__.py"
     assert not any("style" in attrs or tag == "h1" for tag, attrs in found.elements)
 
 

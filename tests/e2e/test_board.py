@@ -36,7 +36,7 @@ options = {{ argv = ["{agents}/codex"], base_url = "{url}/v1", price_in = 3, pri
 [roles.fixer]
 kind = "edit"
 provider = "agent"
-options = {{ argv = ["sh", "-c", "grep -o ' [abc].py' | sort -u | xargs -r sed -i 's/  # TODO//'"] }}
+options = {{ argv = ["sh", "-c", "grep -o ' [abc][.]py' | sort -u | xargs -r sed -i 's/  # TODO//'"] }}
 """
 DEFAULTS = b'agent = "claude-code"\ncheck = "echo checking; ! grep -rs BROKEN notes.txt"\nbudget = 50\n'
 CALL_USD = 0.015

@@ -23,6 +23,7 @@ from tests.support.campaign_world import CampaignWorld, census_of, problems_in
 from tests.support.git_repos import git, repository
 
 FLEET_FILES, FOLD_FILES, AGENTS, FACTOR, TARGET = 10, 200, 10, 10, 12
+RUNS = 5
 AGENT = r'sed -i s/wrong/right/ $(sed -n "s/^- \([^:]*\):.*/\1/p" | sort -u)'
 
 
@@ -40,8 +41,15 @@ def measure(ground: Ground) -> Iterator[Figure]:
     how = f"all processes of a standing fleet, with {AGENTS} agents that run sed; the finder is git grep"
     yield _figure("a campaign", files, factor, small, large, how)
     files = ground.count(FOLD_FILES)
-    small, large = (_FoldAlone(size).run() for size in (files, factor * files))
-    yield _figure("its fold", files, factor, small, large, "the job's fold, and encoding what it stores")
+    small, large = (min(_FoldAlone(size).run() for _ in range(RUNS)) for size in (files, factor * files))
+    yield _figure(
+        "its fold",
+        files,
+        factor,
+        small,
+        large,
+        f"the job's fold, and encoding what it stores; the least of {RUNS} runs",
+    )
 
 
 def _figure(name: str, files: int, factor: int, small: float, large: float, how: str) -> Figure:

@@ -152,7 +152,7 @@ def watched(kafka: str, redis_server: str, tmp_path_factory: pytest.TempPathFact
     slow_redis = forward(port, there.port, lambda: network.delay)
     Thread(target=asyncio.run, args=(slow_redis,), daemon=True).start()
     with models.server:
-        roles, keys = ROLES.format(url=models.server.url) + tickets.role(1), {"OPENAI_API_KEY": "secret"}
+        roles, keys = ROLES.format(url=models.server.url) + tickets.role(2), {"OPENAI_API_KEY": "secret"}
         with Fleet(kafka, redis_server, prefix, directory / "fleet", roles=roles, environment=keys) as fleet:
 
             def has_moved() -> bool:
@@ -229,7 +229,8 @@ def no_merge_ends(watched: Watched) -> Iterator[None]:
 def a_slow_check(watched: Watched) -> Iterator[None]:
     """A queued proposal whose check takes far longer than the alert's threshold."""
     repo = repository(watched.repo.with_name("tickets"), tickets.FILES)
-    tasks = [{"role": tickets.ROLE, "goal": tickets.goal("a")}]
+    # The first change lands on the pass of its agent's check, and only the second needs a run.
+    tasks = [{"role": tickets.ROLE, "goal": tickets.goal(name)} for name in "ab"]
     job_id = watched.submit(
         repository=str(repo), files=[], tasks=tasks, check=tickets.check(8), preflight=False
     )

@@ -4,13 +4,15 @@ import contextlib
 import os
 import re
 import stat
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache
 from pathlib import Path
 
 from codeconvoy.workers.isolation.toolchains.tool_settings import read_existing
 
 SYSTEM = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
 """Directories of the host that every sandbox shows."""
+_ALWAYS_SHOWN = tuple(f"{folder}/" for folder in (*SYSTEM, "/etc/alternatives"))
 MAX_SINGLE_PROGRAMS = 200
 """Programs in one directory that can be shown one by one. Each takes a mount."""
 CONDA_RECORDS = "conda-meta"
@@ -93,10 +95,9 @@ def installation_of(program: Path) -> tuple[Path, ...]:
 
 def paths_for(folder: Path) -> set[Path]:
     """Return the files and directories that the programs in a directory of the PATH need."""
-    programs = [path for path in matching(folder, ["*"]) if _is_program(path)]
-    if is_below(folder, SYSTEM):
-        programs = [path for path in programs if path.is_symlink()]
-    elif len(programs) > MAX_SINGLE_PROGRAMS and not installation_of(programs[0]):
+    is_system = is_below(folder, SYSTEM)
+    programs = list(filter(_is_program, _links_in(folder) if is_system else matching(folder, ["*"])))
+    if not is_system and len(programs) > MAX_SINGLE_PROGRAMS and not installation_of(programs[0]):
         return set()
     interpreters = {Path(name) for name in map(interpreter_of, programs) if os.path.isabs(name)}
     interpreters.update(_base_interpreters(folder.parent))
@@ -107,9 +108,11 @@ def needed_by(programs: Iterable[Path]) -> set[Path]:
     """Return the installations of these programs, and of each symlink on the way to them."""
     installations: dict[Path, tuple[Path, ...]] = {}
     found: set[Path] = set()
+    resolve = cache(os.path.realpath)  # the system's thousands of links lead through a few directories
     for program in programs:
-        for step in _follow_links(program):
-            if not is_below(step, (*SYSTEM, "/etc/alternatives")):
+        for name in _follow_links(str(program), resolve):
+            if not f"{name}/".startswith(_ALWAYS_SHOWN):
+                step = Path(name)
                 if step.parent not in installations:
                     installations[step.parent] = installation_of(step)
                 found.update(installations[step.parent] or [step])
@@ -169,12 +172,21 @@ def _is_data(path: Path) -> bool:
     return os.path.isfile(path) and not _is_program(path)
 
 
-def _follow_links(path: Path) -> Iterator[Path]:
+def _links_in(folder: Path) -> list[Path]:
+    try:
+        with os.scandir(folder) as entries:
+            return [Path(entry) for entry in entries if entry.is_symlink()]
+    except OSError:
+        return []
+
+
+def _follow_links(path: str, resolve: Callable[[str], str]) -> Iterator[str]:
     """Yield a path and each further one on the way to its file. All must exist for the first to resolve."""
     for _ in range(_MAX_LINKS):
         yield path
-        path = path.parent.resolve() / path.name
+        folder = resolve(os.path.dirname(path))
+        path = os.path.join(folder, os.path.basename(path))
         yield path
-        if not path.is_symlink():
+        if not os.path.islink(path):
             return
-        path = Path(os.path.normpath(path.parent / path.readlink()))
+        path = os.path.normpath(os.path.join(folder, os.readlink(path)))

@@ -84,6 +84,7 @@ def are_told(admin: BrokerAdmin, group: str) -> bool:
 
 def test_a_real_broker_is_started_and_survives_a_kill(tmp_path: Path) -> None:
     chosen = choose_broker("", places(tmp_path), "kafka")
+    chosen.wait_until_ready()
     settings = {"bootstrap.servers": chosen.bootstrap}
     topic, at = tmp_path.name, TopicPartition(tmp_path.name, 0)
 

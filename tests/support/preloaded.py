@@ -8,7 +8,14 @@ from codeconvoy.orchestrator.ui.cli import make_app
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.workers.llm.providers.tls import trusted
 
-LATE = ("aiohttp.web", "anthropic", "genai_prices.data_snapshot", "openai")
+LATE = (
+    "aiohttp.web",
+    "anthropic",
+    "codeconvoy.orchestrator.ui.cli.standing_fleet",
+    "codeconvoy.workers.roles.handlers",
+    "genai_prices.data_snapshot",
+    "openai",
+)
 
 gc.disable()
 make_app()

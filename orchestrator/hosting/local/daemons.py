@@ -187,6 +187,11 @@ class Daemon:
             Unavailable: it ended at once or was not ready within `seconds`; it is stopped then. Or one
                 with this log belongs to another process that runs, or can't be ended.
         """
+        self.launch()
+        self.wait_until_ready(is_ready, seconds)
+
+    def launch(self) -> None:
+        """Do the first half of `start`. Call `wait_until_ready` next, or `stop`."""
         self.log.parent.mkdir(parents=True, exist_ok=True)
         end_left_over(self.log)
         with self.log.open("ab") as log:
@@ -199,9 +204,14 @@ class Daemon:
                 start_new_session=True,
                 env=self._env,
             )
+        self.wait_until_ready(lambda: True)  # only for its note: this process may be killed at any moment
+
+    def wait_until_ready(self, is_ready: Callable[[], bool], seconds: float = READY_SECONDS) -> None:
+        """Do the second half of `start`."""
+        assert self._process is not None
         deadline = time.monotonic() + seconds
         try:
-            # This may be killed at any moment, and until it is ready it may change its own command line.
+            # Until it is ready, it may change its own command line.
             while not (self._note() and is_ready() and self._note()):
                 if self.pid is None:
                     raise self._failed(f"ended with status {self._process.poll()}")

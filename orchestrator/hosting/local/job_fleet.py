@@ -25,7 +25,13 @@ from codeconvoy.orchestrator.fleet.presence import presence_of, running_workers
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.fingerprints import PATH, ROLE, SIZE, VERSION
-from codeconvoy.orchestrator.hosting.local.leases import Say, has_history, has_standing_fleet, lease
+from codeconvoy.orchestrator.hosting.local.leases import (
+    Say,
+    has_history,
+    has_standing_fleet,
+    is_on_demand,
+    lease,
+)
 from codeconvoy.orchestrator.hosting.local.outages import printing_outages, read_patiently
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
@@ -114,18 +120,23 @@ def fleet_for_job(
         _report_capacity(settings, roles, parallel, say)
         yield FleetKind.STANDING
         return
-    _check_roles(settings, roles)
+    sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
+    workers, had_fleet = (*SERVICE_ROLES, *roles), is_on_demand(settings)
+    if not had_fleet:
+        _check_roles(settings, roles)
     with ExitStack() as leases:
-        # Unfinished jobs are reported before a worker could spend money on them.
         if has_history(settings) or settings.kafka:
-            grant = leases.enter_context(lease(settings, tuple(FOLDS), say, lingers=lingers))
-            if grant is not None and (starting := set(roles) - grant.running):
+            grant = leases.enter_context(lease(sized, tuple(FOLDS), say, lingers=lingers, upcoming=workers))
+            if grant is not None and (starting := [role for role in roles if role not in grant.running]):
+                # A running worker has checked its role, which may take seconds.
+                if had_fleet:
+                    _check_roles(settings, starting)
+                # Unfinished jobs are reported before a worker could spend money on them.
                 with _redis_errors():
                     jobs = asyncio.run(_read_jobs(settings))
                 for line in resumed_jobs(jobs, starting):
                     say(line)
-        sized = settings.model_copy(update={"parallel": max(settings.parallel, parallel)})
-        grant = leases.enter_context(lease(sized, (*FOLDS, *SERVICE_ROLES, *roles), say, lingers=lingers))
+        grant = leases.enter_context(lease(sized, (*FOLDS, *workers), say, lingers=lingers))
         if grant is None:
             yield FleetKind.STANDING
             return
@@ -220,7 +231,7 @@ def _report_capacity(settings: Settings, running: Collection[str], parallel: int
 
 
 def _check_roles(settings: Settings, roles: Sequence[str]) -> None:
-    from codeconvoy.orchestrator.hosting.local.local_fleet import choose_roles  # imports all agents
+    from codeconvoy.orchestrator.hosting.local.role_choice import choose_roles  # imports all agents
 
     if roles:
         known = roles_of(settings)

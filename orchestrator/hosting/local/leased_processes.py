@@ -43,8 +43,8 @@ class LeasedProcesses:
 
     @property
     def components(self) -> frozenset[str]:
-        """All components that run."""
-        return frozenset(name for process in self.running for name in process.components)
+        """All components that run, and are not held."""
+        return frozenset(name for one in self.running if not one.child.is_held for name in one.components)
 
     def children_of(self, components: Collection[str]) -> list[Child]:
         """Return the processes that run these components."""
@@ -52,14 +52,22 @@ class LeasedProcesses:
 
     def changed_parts(self, request: LeaseRequest) -> frozenset[str]:
         """Return the parts in which the processes of a request's components differ from it."""
-        needed = (one for one in self.running if not one.components.isdisjoint(request.components))
+        needed = (one for one in self.running if not one.components.isdisjoint(request.all_components))
         return frozenset(n for one in needed for n in changed_parts(one.fingerprints, request.fingerprints))
 
     def start_missing(self, components: Sequence[str], request: LeaseRequest) -> None:
-        """Start components in the environment of a request. Workers never share a process with the folds."""
-        missing = [name for name in dict.fromkeys(components) if name not in self.components]
+        """Start components in the environment of a request. They are held until `release` is called.
+
+        Workers never share a process with the folds.
+        """
+        missing = [name for name in dict.fromkeys(components) if not self.children_of([name])]
         self._start("core", 1, [name for name in missing if name in FOLDS], request)
         self._start("workers", 0, [name for name in missing if name not in FOLDS], request)
+
+    def release(self, components: Collection[str]) -> None:
+        """Let the processes of these components connect, and work."""
+        for child in self.children_of(components):
+            self._supervisor.release(child)
 
     async def remove(self, is_unwanted: Callable[[LeasedProcess], bool], hurry: asyncio.Event) -> None:
         """Drain some of the processes."""
@@ -71,7 +79,9 @@ class LeasedProcesses:
         if components:
             taken = {child.service.name for child in self._supervisor.children}
             number = next(number for number in count() if f"{name}-{number}" not in taken)
-            service = local_service(self._settings.data.resolve(), name, ("host", *components), stage, number)
+            service = local_service(
+                self._settings.data.resolve(), name, ("host", "--held", *components), stage, number
+            )
             directory = Path(os.fsdecode(request.directory)) if request.directory else None
             environment = child_environment(self._settings, self._connection, request.variables)
             child = self._supervisor.add(replace(service, directory=directory), environment)

@@ -65,6 +65,8 @@ class LeaseRequest(msgspec.Struct, frozen=True):
     """An idle fleet that was started with another fingerprint stops instead of answering. None fits all."""
     fingerprints: dict[str, str] = {}
     """Processes that were started with other ones are replaced, unless another job uses the fleet."""
+    upcoming: tuple[str, ...] = ()
+    """Components that a later request will ask for. Their processes load now, and do nothing until then."""
 
     @property
     def variables(self) -> dict[str, str]:
@@ -72,9 +74,14 @@ class LeaseRequest(msgspec.Struct, frozen=True):
         return {os.fsdecode(key): os.fsdecode(value) for key, value in self.environment.items()}
 
     @property
+    def all_components(self) -> frozenset[str]:
+        """The components that it needs now or later."""
+        return frozenset((*self.components, *self.upcoming))
+
+    @property
     def has_roles(self) -> bool:
         """Whether it asks for workers with agents."""
-        return not set(self.components) <= {*FOLDS, *SERVICE_ROLES}
+        return not self.all_components <= {*FOLDS, *SERVICE_ROLES}
 
 
 class LeaseGrant(msgspec.Struct, frozen=True):
@@ -132,12 +139,19 @@ def has_history(settings: Settings) -> bool:
 
 @contextmanager
 def lease(
-    settings: Settings, components: Sequence[str], say: Say, job_id: str = "", *, lingers: bool = False
+    settings: Settings,
+    components: Sequence[str],
+    say: Say,
+    job_id: str = "",
+    *,
+    lingers: bool = False,
+    upcoming: Sequence[str] = (),
 ) -> Iterator[LeaseGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
     Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
     until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
+    The `upcoming` components are prepared for a later lease.
 
     Raises:
         Unavailable: the fleet or one of the components does not start.
@@ -148,7 +162,7 @@ def lease(
         if not settings.unsandboxed or sys.platform == "win32":
             require_linux("A local fleet")
         connection, process = _connect_or_start(settings, say)
-        request = request or _request(settings, components, job_id, lingers)  # while the fleet starts
+        request = request or _request(settings, components, upcoming, job_id, lingers)
         if connection is not None:
             with connection:
                 if (grant := _ask(connection, request, wait)) is not None:
@@ -229,7 +243,9 @@ class _Wait:
             self._say(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
 
 
-def _request(settings: Settings, components: Sequence[str], job_id: str, lingers: bool) -> LeaseRequest:
+def _request(
+    settings: Settings, components: Sequence[str], upcoming: Sequence[str], job_id: str, lingers: bool
+) -> LeaseRequest:
     return LeaseRequest(
         tuple(components),
         _environment(settings),
@@ -237,7 +253,8 @@ def _request(settings: Settings, components: Sequence[str], job_id: str, lingers
         settings.linger_seconds if lingers else 0,
         os.getcwdb(),
         fleet_fingerprint(settings),
-        dict(process_fingerprints(settings, components)),
+        dict(process_fingerprints(settings, (*components, *upcoming))),
+        tuple(upcoming),
     )
 
 
@@ -269,13 +286,15 @@ def _connect_or_start(
 
 def _start(settings: Settings, own: IO[bytes], say: Say) -> "tuple[socket.socket, subprocess.Popen[bytes]]":
     """Start a fleet that can outlive this command. Its standard input is the first lease."""
+    from codeconvoy.orchestrator.hosting.local.jars import has_jars
     from codeconvoy.orchestrator.hosting.local.local_fleet import service_paths
     from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka
 
     say("No fleet is running here. Starting one…")
     broker, places = "kafka", service_paths(settings)
     # The download happens here, where the terminal is.
-    if not settings.kafka and not places.uses_docker() and (lacking := fetch_local_kafka(places)):
+    is_settled = settings.kafka or (places.has_local_logs and has_jars(places.cache)) or places.uses_docker()
+    if not is_settled and isinstance(lacking := fetch_local_kafka(places), str):
         say(lacking)
         broker = "embedded"
     argv = (sys.executable, "-P", "-m", "codeconvoy.orchestrator", "up", "--on-demand", "--broker", broker)

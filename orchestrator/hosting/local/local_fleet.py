@@ -3,13 +3,13 @@
 `convoy up` and the demo are made of this.
 """
 
-import asyncio
 import hashlib
 import os
 import socket
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -32,15 +32,10 @@ from codeconvoy.orchestrator.hosting.local.service_choice import (
 from codeconvoy.orchestrator.hosting.local.service_keeper import keeping
 from codeconvoy.orchestrator.hosting.local.services import LocalRedis, end_services_left_over
 from codeconvoy.orchestrator.hosting.local.supervisor import Service
-from codeconvoy.orchestrator.hosting.processes.access import standing_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WORKER
-from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
-from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.detector.answers import DETECTOR
-from codeconvoy.workers.llm.provider import Credentials
-from codeconvoy.workers.roles.factory import check_role
-from codeconvoy.workers.roles.start_check import check_models
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
@@ -53,46 +48,6 @@ COMPOSE = Path(__file__).resolve().parents[3] / "deploy" / "compose.yaml"
 """The compose file of a source checkout. An installed wheel has none."""
 PLACES = (Path(), Path("fleet"))
 """The places of a fleet below a directory of its own: that of `convoy up`, and the demo's."""
-
-
-async def choose_roles(
-    known: Mapping[str, Role], credentials: Credentials, wanted: str | None
-) -> tuple[tuple[str, ...], Mapping[str, BadInput], tuple[str, ...]]:
-    """Return the roles to start, why each other one is left out, and what could not be checked about a model.
-
-    Args:
-        wanted: names of roles, separated by commas; None: all that can run.
-
-    Raises:
-        BadInput: none is named, or one that is does not exist or can't run.
-    """
-    names = [name.strip() for name in (wanted or "").split(",") if name.strip()]
-    if wanted is not None and not names:
-        raise BadInput("roles", "none is named", "Name some, separated by commas, or leave it out for all")
-    for name in names:
-        if name not in known:
-            raise BadInput("roles", f"unknown role {name!r}", f"Use some of: {', '.join(sorted(known))}")
-    chosen = list(dict.fromkeys(names or sorted(known)))
-    why = await asyncio.gather(
-        *(asyncio.to_thread(_reason_against, known[name], credentials) for name in chosen)
-    )
-    left = {name: bad for name, bad in zip(chosen, why, strict=True) if bad is not None}
-    able = [name for name in chosen if name not in left]
-    checks = await check_models([known[name] for name in able], credentials)
-    left |= {name: c.bad for name, said in checks.items() for c in said if c.bad is not None}
-    if names and left:
-        raise next(iter(left.values()))
-    notes = dict.fromkeys(f"{c.server}: {c.note}" for said in checks.values() for c in said if c.note)
-    return tuple(name for name in able if name not in left), left, tuple(notes)
-
-
-def _reason_against(role: Role, credentials: Credentials) -> BadInput | None:
-    """Return why a role can't be done here; None if it can."""
-    try:
-        check_role(role, credentials)
-    except BadInput as bad:
-        return bad
-    return None
 
 
 def fleet_services(
@@ -151,6 +106,15 @@ def service_paths(settings: Settings) -> ServicePaths:
     return ServicePaths(settings.data.resolve(), settings.cache.resolve(), compose)
 
 
+@dataclass(frozen=True, slots=True)
+class LaunchedServices:
+    """A broker and a Redis whose addresses are known. The broker may still be starting."""
+
+    connection: Connection
+    wait_until_ready: Callable[[Callable[[], bool]], None]
+    """Waits until both answer, and shows them to commands. Its argument returns whether to give up."""
+
+
 def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack) -> Connection:
     """Start broker and Redis, and keep them running. Both are stopped, Redis first, when the stack unwinds.
 
@@ -163,6 +127,15 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
     Raises:
         Unavailable: one does not answer, did not start, or there is none.
     """
+    services = launch_services(settings, force, say, stack)
+    services.wait_until_ready(lambda: False)
+    return services.connection
+
+
+def launch_services(
+    settings: Settings, force: Force, say: Callable[[str], None], stack: ExitStack
+) -> LaunchedServices:
+    """Do the first half of `bring_up`, so that the caller can work while the broker starts."""
     places = service_paths(settings)
     client = kafka_settings(settings, settings.kafka)
     chosen = choose_broker(settings.kafka, places, force, client)
@@ -182,10 +155,15 @@ def bring_up(settings: Settings, force: Force, say: Callable[[str], None], stack
         partitions=EMBEDDED_PARTITIONS if chosen.embedded else settings.partitions,
         embedded=chosen.embedded,
     )
-    services = {KAFKA: chosen.service, REDIS: redis.service}
-    stack.enter_context(keeping(services, settings.data, settings.written_folders, say))
-    stack.enter_context(connection_file(settings.data, connection))
-    return connection
+
+    def wait_until_ready(is_given_up: Callable[[], bool]) -> None:
+        chosen.wait_until_ready(is_given_up)
+        if not is_given_up():
+            services = {KAFKA: chosen.service, REDIS: redis.service}
+            stack.enter_context(keeping(services, settings.data, settings.written_folders, say))
+            stack.enter_context(connection_file(settings.data, connection))
+
+    return LaunchedServices(connection, wait_until_ready)
 
 
 async def create_topics(fleet: Fleet) -> None:
@@ -195,6 +173,9 @@ async def create_topics(fleet: Fleet) -> None:
         BadInput: a topic has another partition count than the settings say.
         Unavailable: a partition still has no leader after a minute.
     """
+    # Imported late: the broker of a fleet on demand is launched first.
+    from codeconvoy.orchestrator.hosting.processes.access import standing_topics
+
     names = standing_topics(fleet)
     await fleet.prepare(names)
     counts = await fleet.bus.partition_counts(list(names))

@@ -10,19 +10,20 @@ import signal
 import socket
 import time
 from collections.abc import Callable, Coroutine, Mapping
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 
 import msgspec
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.fleet.connection import Connection, connect
+from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.local.fingerprints import changed_parts
 from codeconvoy.orchestrator.hosting.local.leased_processes import LeasedProcesses
 from codeconvoy.orchestrator.hosting.local.leases import LeaseGrant, LeaseRequest, socket_address
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
+    LaunchedServices,
     create_topics,
     is_projected,
     service_paths,
@@ -46,12 +47,12 @@ FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[N
 
 
 class OnDemandFleet:
-    """Serves leases, on a broker and a Redis that run."""
+    """Serves leases. The processes of the first one load while the broker starts."""
 
-    def __init__(self, settings: Settings, connection: Connection, follow_job: FollowJob) -> None:
-        self._settings, self._connection, self._follow_job = settings, connection, follow_job
+    def __init__(self, settings: Settings, services: LaunchedServices, follow_job: FollowJob) -> None:
+        self._settings, self._services, self._follow_job = settings, services, follow_job
         self._supervisor = Supervisor((), {})
-        self._processes = LeasedProcesses(settings, connection, self._supervisor)
+        self._processes = LeasedProcesses(settings, services.connection, self._supervisor)
         self._changing = asyncio.Lock()
         """Held while processes are added or removed."""
         self._leases: dict[asyncio.StreamWriter, LeaseRequest | None] = {}
@@ -63,7 +64,10 @@ class OnDemandFleet:
         self._lingers_until = 0.0
         self._all_ended_at: list[int] | None = None
         """The offsets of the projection of jobs at which no job was found open."""
-        self._stop, self._hurry, self._has_topics = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._stop, self._hurry = asyncio.Event(), asyncio.Event()
+        self._has_broker = False
+        self._fleet: Fleet | None = None
+        """The clients of this process, once the topics exist."""
 
     async def run(self, first: socket.socket) -> None:
         """Run until the fleet is no longer needed, or a signal arrives. `first` is the starter's lease.
@@ -74,35 +78,39 @@ class OnDemandFleet:
         """
         end = partial(stop_or_hurry, self._stop, self._hurry)
         with on_signals(end, signal.SIGTERM, signal.SIGINT), socket_address(self._settings.data) as address:
-            async with connect(settings_at(self._settings, self._connection), os.environ) as fleet:
-                serve = partial(self._serve, fleet)
-                streams = await asyncio.open_unix_connection(sock=first, limit=_MAX_REQUEST_BYTES)
-                starter = asyncio.create_task(serve(*streams, is_starter=True))
-                server = await asyncio.start_unix_server(
-                    serve, address, limit=_MAX_REQUEST_BYTES, start_serving=False
-                )
-                try:
-                    os.chmod(address, 0o600)  # a request runs programs as this user
-                    await server.start_serving()
-                    await self._supervise(fleet, address)
+            streams = await asyncio.open_unix_connection(sock=first, limit=_MAX_REQUEST_BYTES)
+            starter = asyncio.create_task(self._serve(*streams, is_starter=True))
+            server = await asyncio.start_unix_server(
+                self._serve, address, limit=_MAX_REQUEST_BYTES, start_serving=False
+            )
+            try:
+                os.chmod(address, 0o600)  # a request runs programs as this user
+                await server.start_serving()
+                async with AsyncExitStack() as clients:
+                    await self._supervise(clients, address)
                     await asyncio.gather(*self._detached)
-                finally:
-                    starter.cancel()
-                    server.close()
-                    with suppress(FileNotFoundError):
-                        os.unlink(address)
+            finally:
+                starter.cancel()
+                server.close()
+                with suppress(FileNotFoundError):
+                    os.unlink(address)
 
-    async def _supervise(self, fleet: Fleet, address: str) -> None:
+    async def _supervise(self, clients: AsyncExitStack, address: str) -> None:
         supervising = asyncio.create_task(self._supervisor.run(self._stop, self._hurry))
         try:
-            await create_topics(fleet)
-            self._has_topics.set()
+            await asyncio.to_thread(self._services.wait_until_ready, self._stop.is_set)
+            if not self._stop.is_set():
+                self._has_broker = True
+                settings = settings_at(self._settings, self._services.connection)
+                fleet = await clients.enter_async_context(connect(settings, os.environ))
+                await create_topics(fleet)
+                self._fleet = fleet
             while not (self._stop.is_set() or supervising.done()):
                 if self._is_unused and not os.path.exists(address):  # noqa: ASYNC240
                     # Its directory was removed, as by `git clean`. The next fleet may start there at once.
                     self._hurry.set()
                     self._stop.set()
-                await self._rest_if_unused(fleet)
+                await self._rest_if_unused()
                 await sleep_unless(self._stop, _IDLE_POLL_SECONDS)
         except BaseException:
             self._hurry.set()
@@ -113,7 +121,6 @@ class OnDemandFleet:
 
     async def _serve(
         self,
-        fleet: Fleet,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         is_starter: bool = False,
@@ -125,9 +132,9 @@ class OnDemandFleet:
                 request = msgspec.json.decode(await reader.readuntil(), type=LeaseRequest)
                 if is_starter:
                     self._fingerprint = request.fleet
-                if (grant := await self._grant(fleet, request, reader, writer)) is not None:
+                if (grant := await self._grant(request, reader, writer)) is not None:
                     if request.job_id:
-                        self._detach(fleet, request)
+                        self._detach(request)
                     try:
                         writer.write(msgspec.json.encode(grant) + b"\n")
                         await reader.read()
@@ -135,7 +142,7 @@ class OnDemandFleet:
                         self._linger(grant.linger_seconds)
         finally:
             del self._leases[writer]
-            await self._rest_if_unused(fleet)
+            await self._rest_if_unused()
             if self._stop.is_set() and self._is_unused:
                 with suppress(OSError):
                     # This copy is closed by the end of the process, which the last command waits for.
@@ -143,7 +150,7 @@ class OnDemandFleet:
             writer.close()
 
     async def _grant(
-        self, fleet: Fleet, request: LeaseRequest, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self, request: LeaseRequest, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> LeaseGrant | None:
         """Answer a request once its components run. None if the fleet or the command ends first."""
         is_idle, began = len(self._leases) == 1 and not self._detached, time.monotonic()
@@ -153,8 +160,11 @@ class OnDemandFleet:
             await self._provide(request)
             self._leases[writer] = request
         while not (self._stop.is_set() or reader.at_eof()):
+            if self._has_broker:
+                # Those of other leases may have been replaced.
+                self._processes.release([name for one in self._requests for name in one.components])
             failure = self._find_failure(request, began)
-            if failure or await self._is_ready(fleet, request):
+            if failure or await self._is_ready(request):
                 return LeaseGrant(
                     self._processes.components,
                     failure,
@@ -167,7 +177,12 @@ class OnDemandFleet:
 
     async def _provide(self, request: LeaseRequest) -> None:
         """Start the missing components. Outdated processes are replaced, unless another job may need them."""
-        others = [other for other in self._leases.values() if other is not None]
+        others = self._requests
+        # A command that has ended may have left a process held, because its role can't run.
+        awaited = {name for other in others for name in other.all_components}
+        await self._processes.remove(
+            lambda one: one.child.is_held and not one.components <= awaited, self._hurry
+        )
         if not (self._stop.is_set() or self._detached or any(other.has_roles for other in others)):
             await self._processes.remove(
                 lambda one: bool(changed_parts(one.fingerprints, request.fingerprints)), self._hurry
@@ -175,6 +190,7 @@ class OnDemandFleet:
         if not self._stop.is_set():
             needed = [name for one in (request, *others) for name in one.components]
             self._processes.start_missing(needed, request)
+            self._processes.start_missing(request.upcoming, request)
 
     def _find_failure(self, request: LeaseRequest, began: float) -> tuple[str, str] | None:
         for child in self._processes.children_of(request.components):
@@ -184,17 +200,17 @@ class OnDemandFleet:
                 return "; ".join(child.status.problems), f"See {child.service.log}"
         return None
 
-    async def _is_ready(self, fleet: Fleet, request: LeaseRequest) -> bool:
+    async def _is_ready(self, request: LeaseRequest) -> bool:
         children = self._processes.children_of(request.components)
         return (
-            self._has_topics.is_set()
+            self._fleet is not None
             and self._processes.components.issuperset(request.components)
             and all(child.status is not None for child in children)
-            and (not children or await is_projected(fleet))
+            and (not children or await is_projected(self._fleet))
         )
 
     def _allowed_linger(self, request: LeaseRequest) -> float:
-        if self._connection.embedded:
+        if self._services.connection.embedded:
             # The next command should try for a real broker. But only this one has a detached job's result.
             return request.linger_seconds if request.job_id else 0
         # Idle workers on a broker that others use, too, would take their tasks.
@@ -204,22 +220,27 @@ class OnDemandFleet:
     def _linger(self, seconds: float) -> None:
         self._lingers_until = max(self._lingers_until, time.monotonic() + seconds)
 
-    def _detach(self, fleet: Fleet, request: LeaseRequest) -> None:
+    def _detach(self, request: LeaseRequest) -> None:
         def release(following: "asyncio.Task[None]") -> None:
             self._detached.remove(following)
             self._linger(self._allowed_linger(request))
 
+        assert self._fleet is not None, "the job was submitted under an earlier lease"
         following = asyncio.create_task(
-            self._follow_job(fleet, request.job_id, request.variables, self._stop)
+            self._follow_job(self._fleet, request.job_id, request.variables, self._stop)
         )
         self._detached.add(following)
         following.add_done_callback(release)
 
     @property
+    def _requests(self) -> list[LeaseRequest]:
+        return [request for request in self._leases.values() if request is not None]
+
+    @property
     def _is_unused(self) -> bool:
         return not (self._leases or self._detached)
 
-    async def _rest_if_unused(self, fleet: Fleet) -> None:
+    async def _rest_if_unused(self) -> None:
         """Without leases, stop or linger. In both cases, nothing works on a job afterwards."""
         async with self._changing:
             if self._stop.is_set() or not self._is_unused:
@@ -228,10 +249,12 @@ class OnDemandFleet:
             is_broken = any(one.child.state is State.CRASH_LOOP for one in running)
             if is_broken or time.monotonic() >= self._lingers_until:
                 self._stop.set()
-            elif any(one.advances_jobs for one in running) and await self._may_have_open_job(fleet):
+            elif any(one.advances_jobs for one in running) and await self._may_have_open_job():
                 await self._processes.remove(lambda one: one.advances_jobs, self._hurry)
 
-    async def _may_have_open_job(self, fleet: Fleet) -> bool:
+    async def _may_have_open_job(self) -> bool:
+        if (fleet := self._fleet) is None:
+            return True
         no_fields = dict.fromkeys(range(fleet.topics.partitions), ())
         try:
             async with asyncio.timeout(_LIST_SECONDS):

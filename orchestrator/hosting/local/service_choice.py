@@ -49,6 +49,15 @@ class ChosenBroker:
         """Whether the bus needs `KafkaBus(embedded=True)`."""
         return self.kind == "embedded"
 
+    def wait_until_ready(self, is_given_up: Callable[[], bool] = lambda: False) -> None:
+        """Wait until it answers, or `is_given_up()`.
+
+        Raises:
+            Unavailable: it did not start.
+        """
+        if isinstance(self.service, LocalKafka):
+            self.service.wait_until_ready(is_given_up)
+
     def stop(self) -> None:
         """Stop it, if it was started here."""
         if self.service is not None:
@@ -94,7 +103,7 @@ class ServicePaths:
 def choose_broker(
     given: str, places: ServicePaths, force: Force = "", client: Mapping[str, str] | None = None
 ) -> ChosenBroker:
-    """Given (CONVOY_KAFKA) → Docker → local → embedded, started and answering.
+    """Given (CONVOY_KAFKA) → Docker → local → embedded, started. Call `wait_until_ready` before its use.
 
     `force="embedded"` takes the last at once, `force="kafka"` any but that. `client` are further client
     settings for the given one (SASL, TLS).
@@ -115,10 +124,10 @@ def choose_broker(
         (places.data / "kafka").mkdir(parents=True, exist_ok=True)  # shows commands that there is a history
         sentence = f"Broker: Apache Kafka in Docker at {docker.bootstrap}."
         return ChosenBroker("docker", docker.bootstrap, sentence, docker)
-    if lacking := fetch_local_kafka(places, is_required=force == "kafka"):
-        return _embedded_broker(lacking)
-    local = LocalKafka(kafka_jars(places.cache), places.data / "kafka")
-    local.start()
+    local = fetch_local_kafka(places, is_required=force == "kafka")
+    if isinstance(local, str):
+        return _embedded_broker(local)
+    local.launch()
     sentence = f"Broker: Apache Kafka at {local.bootstrap}, with its data in {local.data}."
     return ChosenBroker("local", local.bootstrap, sentence, local)
 
@@ -155,20 +164,19 @@ def choose_redis(given: str, places: ServicePaths, force: Force = "") -> ChosenR
     raise Unavailable("Redis", "there is none", remedy)
 
 
-def fetch_local_kafka(places: ServicePaths, *, is_required: bool = False) -> str:
-    """Get what a Kafka on this machine needs. Returns reason and remedy if that fails, else an empty text.
+def fetch_local_kafka(places: ServicePaths, *, is_required: bool = False) -> LocalKafka | str:
+    """Get what a Kafka on this machine needs, and return it unstarted; reason and remedy if that fails.
 
     Raises:
         Unavailable: it fails, and a real broker is required, or has run here before.
     """
     try:
-        require_java()
-        kafka_jars(places.cache)
+        java = require_java()
+        return LocalKafka(kafka_jars(places.cache), places.data / "kafka", java=java)
     except Unavailable as problem:
         if is_required or places.has_local_logs:
             raise
         return f"{problem}."
-    return ""
 
 
 def _embedded_broker(lacking: str = "") -> ChosenBroker:

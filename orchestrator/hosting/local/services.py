@@ -169,6 +169,7 @@ class LocalKafka:
         properties: Mapping[str, str] = MappingProxyType({}),
         client: Mapping[str, str] = MappingProxyType({}),
         format_options: Sequence[str] = (),
+        java: Java | None = None,
     ) -> None:
         """Nothing is started yet.
 
@@ -178,11 +179,12 @@ class LocalKafka:
             properties: more of the broker's, over those that it has here. `{port}` is its port.
             client: how a client connects, if that takes more than the address.
             format_options: of Kafka's StorageTool; by default a new cluster id.
+            java: the runtime, if the caller has found it already.
 
         Raises:
             Unavailable: Java is missing or too old.
         """
-        self._java = require_java()
+        self._java, self._is_ready = java or require_java(), False
         self.data, self._properties, self._client = data, dict(properties), dict(client)
         self._is_plain = not (properties or format_options)
         self._format_options = tuple(format_options) or ("-t", _new_id())
@@ -193,8 +195,8 @@ class LocalKafka:
         self._options = data / "java.options"
         self._archive = self._written = data / "classes.jsa"
         log4j = f"-Dlog4j2.configurationFile={data / 'log4j2.properties'}"
-        java = [self._java.program, *_JVM, f"@{self._options}", "-cp", self._classpath]
-        argv = [*java, log4j, "kafka.Kafka", str(self._server)]
+        runtime = [self._java.program, *_JVM, f"@{self._options}", "-cp", self._classpath]
+        argv = [*runtime, log4j, "kafka.Kafka", str(self._server)]
         self._daemon = Daemon("Local Kafka", argv, data / _KAFKA_LOG)
 
     def start(self, seconds: float = JAVA_SECONDS) -> None:
@@ -203,6 +205,11 @@ class LocalKafka:
         Raises:
             Unavailable: the broker did not start.
         """
+        self.launch()
+        self.wait_until_ready(seconds=seconds)
+
+    def launch(self) -> None:
+        """Do the first half of `start`, which returns as soon as Java runs."""
         self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         more = "".join(f"{name}={value}\n" for name, value in self._properties.items())
         properties = _SERVER + more
@@ -216,7 +223,15 @@ class LocalKafka:
         self._options.write_text(self._archive_option())
         if not (self.data / "logs" / "meta.properties").exists():
             self._format()
-        self._daemon.start(self.answers, seconds)
+        self._is_ready = False
+        self._daemon.launch()
+
+    def wait_until_ready(
+        self, is_given_up: Callable[[], bool] = lambda: False, seconds: float = JAVA_SECONDS
+    ) -> None:
+        """Do the second half of `start`, unless `is_given_up()` first."""
+        self._daemon.wait_until_ready(lambda: is_given_up() or self.answers(), seconds)
+        self._is_ready = not is_given_up()
 
     def answers(self, seconds: float = 1.0) -> bool:
         """Whether it lists its topics in time."""
@@ -235,7 +250,8 @@ class LocalKafka:
         """Shut down in order."""
         if not self._server.exists():  # its directory was removed, and the next broker may create it again
             self.kill()
-        elif self._daemon.stop(_STOP_SECONDS) and self._written.exists():
+        # The archive of a broker that never became ready would lack most classes.
+        elif self._daemon.stop(_STOP_SECONDS) and self._is_ready and self._written.exists():
             # A name of our own, then one rename: a broker that is just starting reads it whole.
             partial = self._archive.with_name(f".{uuid.uuid4().hex}")
             shutil.move(self._written, partial)

@@ -23,7 +23,7 @@ from codeconvoy.workers.backoff import pause_after, sleep_unless
 PROBE_EVERY_SECONDS = 1.0
 PROBE_QUIET_EVERY_SECONDS = 5.0
 """While all processes are healthy, and report the same as before."""
-PROBE_STARTING_EVERY_SECONDS = 0.1
+PROBE_STARTING_EVERY_SECONDS = 0.05
 """While a process starts."""
 _LOG_TAIL_BYTES = 4_000
 
@@ -90,6 +90,9 @@ class Child:
     hangs_since: float | None = None
     """When it was first seen to hang, on the monotonic clock."""
     draining: asyncio.Event = field(default_factory=asyncio.Event)
+    is_held: bool = False
+    """The process has not been given the line on its standard input for which it waits."""
+    input: asyncio.StreamWriter | None = None
 
 
 def stop_or_hurry(stop: asyncio.Event, hurry: asyncio.Event) -> None:
@@ -119,11 +122,25 @@ class Supervisor:
         self._keeper_failed, self._state_changed = asyncio.Event(), asyncio.Event()
 
     def add(self, service: Service, environment: Mapping[str, str]) -> Child:
-        """Start one more service, with an environment of its own. Call it before the drain."""
-        child = Child(service)
+        """Start one more service, with an environment of its own. Call it before the drain.
+
+        Its command must wait for a line on its standard input, which `release` sends.
+        """
+        child = Child(service, is_held=True)
         self.children += (child,)
         self._start_keeper(child, environment)
         return child
+
+    def release(self, child: Child) -> None:
+        """Let a service that was added begin its work, now and after each restart."""
+        if child.is_held:
+            child.is_held = False
+            self._send_release(child)
+            self._state_changed.set()
+
+    def _send_release(self, child: Child) -> None:
+        if child.input is not None and not child.is_held:
+            child.input.write(b"\n")
 
     async def remove(self, children: Sequence[Child], hurry: asyncio.Event) -> None:
         """Drain some services, while the others go on."""
@@ -199,7 +216,8 @@ class Supervisor:
                 env=environment,
                 cwd=service.directory if service.directory and service.directory.is_dir() else None,
             )
-        child.pid, child.hangs_since = process.pid, None
+        child.pid, child.input, child.hangs_since = process.pid, process.stdin, None
+        self._send_release(child)
         if child.draining.is_set():
             self._signal(child, signal.SIGTERM)
         else:
@@ -207,7 +225,7 @@ class Supervisor:
         try:
             return await process.wait()
         finally:
-            child.pid, child.status = None, None
+            child.pid, child.input, child.status = None, None, None
 
     async def _pause(self, child: Child) -> None:
         """Wait before a restart, twice as long each time; a drain ends the wait."""
@@ -243,7 +261,7 @@ class Supervisor:
         """Ask every process how it is, again and again."""
         while True:
             self._state_changed.clear()
-            alive = [child for child in self.children if child.pid is not None]
+            alive = [child for child in self.children if child.pid is not None and not child.is_held]
             found = await asyncio.gather(*(probe(child.port) for child in alive))
             is_same = found == [child.status for child in alive]
             for child, status in zip(alive, found, strict=True):
@@ -259,10 +277,10 @@ class Supervisor:
             await sleep_unless(self._state_changed, self._probe_pause(is_same))
 
     def _probe_pause(self, is_same: bool) -> float:
-        states = {child.state for child in self.children}
+        states = {child.state for child in self.children if not child.is_held}
         if State.STARTING in states:
             return PROBE_STARTING_EVERY_SECONDS
-        return PROBE_QUIET_EVERY_SECONDS if is_same and states == {State.RUNNING} else PROBE_EVERY_SECONDS
+        return PROBE_QUIET_EVERY_SECONDS if is_same and states <= {State.RUNNING} else PROBE_EVERY_SECONDS
 
     def _end_if_hanging(self, child: Child, hangs: bool) -> None:
         """End a process that has hung for long enough; SIGABRT has it write its stacks first."""

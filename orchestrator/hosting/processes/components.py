@@ -36,9 +36,6 @@ from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.roles.factory import check_role
-from codeconvoy.workers.roles.handlers import Handlers
-from codeconvoy.workers.roles.start_check import check_models
 from codeconvoy.workers.runtime.engine.context import EngineContext
 from codeconvoy.workers.runtime.engine.crash_counts import RedisAttempts
 from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, Observer
@@ -167,6 +164,10 @@ class ComponentMaker:
         return self._jobs if name == ORCHESTRATOR else None
 
     async def _start_worker(self, role: str, declared: Role | None, health: Health) -> Engine:
+        # A process that has only folds never loads the agents and their sandboxes.
+        from codeconvoy.workers.roles.factory import check_role
+        from codeconvoy.workers.roles.handlers import Handlers
+
         fleet, agent_id = self._fleet, f"{role}/{self._instance}"
         if declared is not None:
             # Raises now what is wrong with the role.
@@ -272,6 +273,8 @@ async def _check_models(role: Role, fleet: Fleet) -> None:
     Raises:
         BadInput: one does not.
     """
+    from codeconvoy.workers.roles.start_check import check_models
+
     for found in (await check_models([role], fleet.credentials))[role.name]:
         if found.bad is not None:
             raise found.bad

@@ -8,8 +8,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from http.client import HTTPException
 
-from prometheus_client.parser import text_string_to_metric_families
-
 PROBE_SECONDS = 2.0
 MAX_BYTES = 4 * 1024 * 1024
 _FIGURES = {"working": "in_flight", "waiting": "queued", "stuck": "queued"}
@@ -45,6 +43,8 @@ async def probe(port: int) -> Probe | None:
 
 
 def _probe(port: int) -> Probe | None:
+    from prometheus_client.parser import text_string_to_metric_families  # slow to import
+
     try:
         health = json.loads(_get(port, "healthz"))
         found: dict[str, dict[str, int]] = {}

@@ -1,10 +1,9 @@
 """`convoy watch`, `convoy jobs` and `convoy cancel`."""
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import duration, plain
@@ -23,7 +22,6 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
-from codeconvoy.orchestrator.ui.cli.watching import show_to_end, watch_job
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.job_view import JobView
@@ -31,6 +29,9 @@ from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.actions.cancel import Stopped
 
 
 def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: VerboseOption = False) -> None:
@@ -43,6 +44,8 @@ def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: Ver
     convoy watch 5f0c -o json | jq .status
     ```
     """
+    from codeconvoy.orchestrator.ui.cli.watching import watch_job  # `convoy jobs` must be quick
+
     watch_job(job, output, is_verbose=is_verbose)
 
 
@@ -97,6 +100,8 @@ def cancel_job(
     convoy cancel 8680e1d2
     ```
     """
+    from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
+    from codeconvoy.orchestrator.ui.cli.watching import show_to_end
 
     async def work(fleet: Fleet) -> JobState | Stopped:
         found, task = await find_job_or_task(fleet.jobs(), job)
@@ -116,7 +121,7 @@ def cancel_job(
         raise typer.Exit(1)
 
 
-def _show_stopped(stopped: Stopped, output: Output) -> None:
+def _show_stopped(stopped: "Stopped", output: Output) -> None:
     task = stopped.state.task
     if output is Output.JSON:
         about = {"job_id": task.job_id, "task_id": task.task_id, "status": stopped.state.status}

@@ -2,14 +2,17 @@
 
 import asyncio
 import faulthandler
+import gc
 import logging
 import os
 import resource
 import signal
 import socket
+import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from importlib import import_module
 from typing import Annotated
 
 import typer
@@ -37,6 +40,7 @@ from codeconvoy.workers.running_time import run_in_running_time
 NO_METRICS = -1
 THREADS = 6
 """The threads for the blocking work (git, merges, parsing) of one component."""
+_WORKER_MODULES = ("codeconvoy.workers.roles.handlers", "codeconvoy.workers.roles.start_check", "aiohttp.web")
 logger = logging.getLogger(__name__)
 
 InstanceOption = Annotated[
@@ -118,6 +122,7 @@ def host(
     instance: InstanceOption = None,
     metrics_port: MetricsOption = None,
     supervised: SupervisedOption = False,
+    held: Annotated[bool, typer.Option("--held", hidden=True)] = False,
 ) -> None:
     """Run several components in one process.
 
@@ -129,7 +134,20 @@ def host(
     ```
     """
     wanted = [(name, "") if name in FOLDS else (WORKER, name) for name in dict.fromkeys(components)]
+    if held and not _wait_for_release(has_workers=any(kind == WORKER for kind, _ in wanted)):
+        return
     run_process(wanted, instance, metrics_port, supervised)
+
+
+def _wait_for_release(*, has_workers: bool) -> bool:
+    """Load what the first task needs, and wait for the line that a fleet on demand sends when its broker
+    answers. Return False if that fleet has ended instead."""
+    gc.disable()  # loading modules leaves no garbage
+    for name in _WORKER_MODULES if has_workers else ():
+        import_module(name)
+    gc.freeze()
+    gc.enable()
+    return bool(os.read(sys.stdin.fileno(), 1))
 
 
 def run_process(

@@ -9,7 +9,6 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from codeconvoy.orchestrator.actions.rescue import Rescued, rescue
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
@@ -30,7 +29,6 @@ from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_lines
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines, task_lines, unique_length
 from codeconvoy.orchestrator.views.as_json import task_json
-from codeconvoy.orchestrator.views.drafts import Patch, patch_of
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
 from codeconvoy.orchestrator.views.job_view import JobView, read_job_view
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_job, find_task
@@ -186,6 +184,8 @@ def _print_entry(entry: dict[str, Any], output: Output) -> None:
 
 
 def _show_diff(task: str | None, output: Output) -> None:
+    from codeconvoy.orchestrator.views.drafts import Patch, patch_of  # `convoy tasks` needs no libgit2
+
     async def work(fleet: Fleet) -> tuple[TaskState, Patch]:
         _, state = await find_task(fleet.jobs(), task)
         return state, await patch_of(fleet, state)
@@ -209,6 +209,7 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
     convoy task rescue 5f0c81
     ```
     """
+    from codeconvoy.orchestrator.actions.rescue import Rescued, rescue  # `convoy tasks` needs no merger
 
     async def work(fleet: Fleet) -> Rescued:
         _, state = await find_task(fleet.jobs(), task, UNFINISHED)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from codeconvoy.orchestrator.hosting.local.local_fleet import choose_roles
+from codeconvoy.orchestrator.hosting.local.role_choice import choose_roles
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, NextProvider, Role, RoleKind
 from codeconvoy.workers.llm.provider import CallFailed, Credentials, Failure

@@ -35,7 +35,8 @@ def mirror(tmp_path, monkeypatch):
         monkeypatch.setenv("HOME", str(tmp_path))
         monkeypatch.setenv("MVNW_REPOURL", server.url)
         monkeypatch.setattr(
-            "codeconvoy.orchestrator.hosting.local.jars.DEFAULT_MAVEN_REPOSITORY", f"{server.url}central"
+            "codeconvoy.orchestrator.hosting.local.jar_download.DEFAULT_MAVEN_REPOSITORY",
+            f"{server.url}central",
         )
         yield server
 

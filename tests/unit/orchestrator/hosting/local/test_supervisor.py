@@ -177,3 +177,26 @@ def test_a_drain_ends_the_pause_before_a_restart(tmp_path: Path) -> None:
     [watched] = supervisor.children
     supervise(supervisor, lambda: watched.said != "")
     assert watched.state is State.STOPPED and watched.restarts <= 1
+
+
+def test_an_added_service_waits_for_its_release_and_can_be_removed_alone(tmp_path: Path) -> None:
+    ended = tmp_path / "ended"
+    waits = f"import sys; print('loaded', flush=True); sys.stdin.readline()\n{SERVES}"
+
+    async def run() -> None:
+        supervisor, stop, hurry = Supervisor((), {}, patience=QUICK), asyncio.Event(), asyncio.Event()
+        running = asyncio.create_task(supervisor.run(stop, hurry))
+        first, held = (supervisor.add(service(tmp_path, n, waits, str(ended), n), os.environ) for n in "ab")
+        supervisor.release(first)
+        await until(lambda: first.state is State.RUNNING and b"loaded" in held.service.log.read_bytes())
+        assert first.pid is not None
+        os.kill(first.pid, 9)
+        await until(lambda: first.restarts == 1 and first.state is State.RUNNING)
+        await supervisor.remove([first], hurry)
+        assert (ended.read_text(), supervisor.children, held.state) == ("a\n", (held,), State.STARTING)
+        supervisor.release(held)
+        await until(lambda: held.state is State.RUNNING)
+        stop.set()
+        await running
+
+    asyncio.run(run())

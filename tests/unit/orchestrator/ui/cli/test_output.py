@@ -10,8 +10,8 @@ import pytest
 from rich.console import Console
 
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Service, State
-from codeconvoy.orchestrator.ui.cli.commands.up import fleet_view
 from codeconvoy.orchestrator.ui.cli.common import print_table, stderr, stdout
+from codeconvoy.orchestrator.ui.cli.standing_fleet import fleet_view
 
 PROGRAM = """
 import sys

@@ -1,0 +1,33 @@
+"""A jar that is pinned by its hash."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from hashlib import sha256
+from pathlib import Path
+
+
+@dataclass(frozen=True, slots=True)
+class Jar:
+    """One line of the lock file."""
+
+    path: str
+    """Within a Maven repository."""
+    size: int
+    digest: str
+
+    @property
+    def name(self) -> str:
+        """The file name."""
+        return self.path.rpartition("/")[2]
+
+    def matches(self, content: bytes) -> bool:
+        """Whether this is the pinned content."""
+        return sha256(content).hexdigest() == self.digest
+
+
+def read_intact(jar: Jar, path: Path) -> bytes | None:
+    """Return the content of a file if it is this jar."""
+    with suppress(OSError):
+        if jar.matches(content := path.read_bytes()):
+            return content
+    return None

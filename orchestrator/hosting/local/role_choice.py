@@ -1,0 +1,50 @@
+"""Finds the roles that can run on this machine. Importing this loads all agents."""
+
+import asyncio
+from collections.abc import Mapping
+
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.provider import Credentials
+from codeconvoy.workers.roles.factory import check_role
+from codeconvoy.workers.roles.start_check import check_models
+
+
+async def choose_roles(
+    known: Mapping[str, Role], credentials: Credentials, wanted: str | None
+) -> tuple[tuple[str, ...], Mapping[str, BadInput], tuple[str, ...]]:
+    """Return the roles to start, why each other one is left out, and what could not be checked about a model.
+
+    Args:
+        wanted: names of roles, separated by commas; None: all that can run.
+
+    Raises:
+        BadInput: none is named, or one that is does not exist or can't run.
+    """
+    names = [name.strip() for name in (wanted or "").split(",") if name.strip()]
+    if wanted is not None and not names:
+        raise BadInput("roles", "none is named", "Name some, separated by commas, or leave it out for all")
+    for name in names:
+        if name not in known:
+            raise BadInput("roles", f"unknown role {name!r}", f"Use some of: {', '.join(sorted(known))}")
+    chosen = list(dict.fromkeys(names or sorted(known)))
+    why = await asyncio.gather(
+        *(asyncio.to_thread(_reason_against, known[name], credentials) for name in chosen)
+    )
+    left = {name: bad for name, bad in zip(chosen, why, strict=True) if bad is not None}
+    able = [name for name in chosen if name not in left]
+    checks = await check_models([known[name] for name in able], credentials)
+    left |= {name: c.bad for name, said in checks.items() for c in said if c.bad is not None}
+    if names and left:
+        raise next(iter(left.values()))
+    notes = dict.fromkeys(f"{c.server}: {c.note}" for said in checks.values() for c in said if c.note)
+    return tuple(name for name in able if name not in left), left, tuple(notes)
+
+
+def _reason_against(role: Role, credentials: Credentials) -> BadInput | None:
+    """Return why a role can't be done here; None if it can."""
+    try:
+        check_role(role, credentials)
+    except BadInput as bad:
+        return bad
+    return None

@@ -13,6 +13,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -33,9 +34,11 @@ from tests.bench import (
     pipeline,
     projection,
     scaling,
+    waiting,
 )
 from tests.bench.figures import Figure, Setting, Wrong, json_line, show
 from tests.bench.ground import Ground
+from tests.bench.real_projects import PROJECTS
 
 Measure = Callable[[Ground], Iterator[Figure]]
 
@@ -46,6 +49,9 @@ ALL: Mapping[str, Measure] = {
     "scaling": scaling.measure,
     "gate": gate.measure,
     "runs": gate.measure_runs,
+    "second-job": waiting.measure_second_job,
+    "no-fleet": waiting.measure_no_fleet,
+    **{name: partial(waiting.measure_project, name) for name in PROJECTS},
     "start": overhead.measure_start,
     "standing": overhead.measure_standing,
     "landing": landing.measure,
@@ -101,7 +107,7 @@ def _options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("-o", dest="output", choices=("table", "json"), default="table")
     parser.add_argument("--lines", type=Path, metavar="FILE", help="write JSON lines there too")
     parser.add_argument(
-        "--against", type=Path, metavar="CONVOY", help="another version's command, for `start`"
+        "--against", type=Path, metavar="CONVOY", help="another version's command, for `start` and `no-fleet`"
     )
     parser.add_argument("--repository", type=Path, metavar="PATH", help="a Python project, for `crowd`")
     given = parser.parse_args(arguments)

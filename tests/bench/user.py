@@ -4,12 +4,13 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from tests.bench.figures import Wrong
 from tests.bench.ground import wait_for
+from tests.support.ports import CLOSED
 from tests.support.services import jar_cache
 
 CONVOY = Path(sys.executable).with_name("convoy")
@@ -32,6 +33,7 @@ class User:
             "CONVOY_ROLES": str(directory / "roles.toml"),
             "CONVOY_DATA": str(directory / "data"),
             "CONVOY_CACHE": str(directory / "cache"),
+            "DOCKER_HOST": f"tcp://{CLOSED}",  # from a clone, Docker would be preferred to the local Kafka
         }
 
     def run(self, repository: Path, *arguments: str) -> str:
@@ -53,6 +55,33 @@ class User:
         if done.returncode:
             raise Wrong(f"convoy {arguments[0]} has failed: {(done.stdout + done.stderr)[-2_000:]}")
         return done.stdout
+
+    def run_at_terminal(self, repository: Path, *arguments: str) -> None:
+        """Run a command on a pseudo-terminal, so that it leaves its fleet lingering. See `lingering`.
+
+        Raises:
+            Wrong: the command has failed.
+        """
+        (outer, inner), shown = os.openpty(), bytearray()
+        argv = ("timeout", "--foreground", str(COMMAND_SECONDS), self._program, *arguments)
+        environment = {**self.environment, "CI": ""}
+        with subprocess.Popen(
+            argv, cwd=repository, env=environment, stdin=inner, stdout=inner, stderr=inner
+        ) as process:
+            os.close(inner)
+            with open(outer, "rb", buffering=0) as terminal, suppress(OSError):  # the end of the command
+                while part := terminal.read(65_536):
+                    shown.extend(part)
+        if process.returncode:
+            raise Wrong(f"convoy {arguments[0]} has failed: {shown[-2_000:].decode(errors='replace')}")
+
+    @contextmanager
+    def lingering(self, repository: Path) -> Iterator[None]:
+        """Stop the fleet that the commands of the block leave running."""
+        try:
+            yield
+        finally:
+            self.run(repository, "down")
 
     @contextmanager
     def fleet(self, *roles: str) -> Iterator[int]:

@@ -8,9 +8,16 @@ import sys
 import pytest
 
 from tests.bench.__main__ import ALL
+from tests.bench.real_projects import PROJECTS
 from tests.support.waits import WAIT_SECONDS
 
-NAMES = [pytest.param(name, marks=[pytest.mark.browser] if name == "board" else []) for name in ALL]
+_ALIKE = list(PROJECTS)[1:]
+"""At the smallest size, all real projects are replaced by the same generated one."""
+NAMES = [
+    pytest.param(name, marks=[pytest.mark.browser] if name == "board" else [])
+    for name in ALL
+    if name not in _ALIKE
+]
 
 
 @pytest.mark.parametrize("name", NAMES)

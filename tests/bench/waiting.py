@@ -1,0 +1,163 @@
+"""How long a user at a terminal waits, beside a script that does the same with git worktrees.
+
+Three agents each note when they began, and sleep. The script gives each a worktree and runs `prepare` in it.
+It merges their branches one after the other, and runs the check after each merge. Both sides do a first job
+with agents that don't sleep, which fills their caches, and then the job that counts.
+"""
+
+import os
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import NamedTuple
+
+from tests.bench.figures import Figure, Wrong
+from tests.bench.ground import Ground
+from tests.bench.real_projects import PROJECTS, Project
+from tests.bench.user import COMMAND_SECONDS, CONVOY, User
+from tests.support.git_repos import git, repository
+
+GOALS, FILES, SLEEP_SECONDS, CHECK_SECONDS, PROJECT_SLEEP_SECONDS, ROUNDS = 3, 500, 20, 5, 30, 3
+EXTRA_SECONDS, COMMAND_AIM = 2.0, 1.0
+ROLES = """
+[roles.script]
+kind = "edit"
+provider = "agent"
+options.argv = ["sh", "-c", 'exec sh -c "$(sed -n "s/^RUN //p" | head -1)"']
+"""
+WORKTREES = """
+all=$(mktemp -d "$PWD.XXXXXX")
+git worktree add -q -B all "$all" "$BASE"
+(cd "$all"; eval "$PREPARE") & pids=$!
+for goal; do
+    tree=$(mktemp -d "$PWD.XXXXXX")
+    git worktree add -q --detach "$tree" "$BASE"
+    (cd "$tree"; (eval "$PREPARE"); sh -c "${goal#RUN }"; git add -A; git commit -qm "$goal") &
+    pids="$pids $!" trees="$trees $tree"
+done
+for pid in $pids; do wait "$pid"; done
+cd "$all"
+for tree in $trees; do git merge -q --no-edit "$(git -C "$tree" rev-parse HEAD)"; (eval "$CHECK"); done
+git checkout -q --detach
+"""
+
+
+class Wait(NamedTuple):
+    """Seconds from Enter."""
+
+    first_agent: float
+    branch: float
+
+
+def measure_second_job(ground: Ground) -> Iterator[Figure]:
+    """Measure a job on the fleet that the first one has left lingering, and then commands about it."""
+    project, repo = _generated(ground, ground.directory / "shop")
+    seconds, user = ground.count(SLEEP_SECONDS, 0), User(ground.directory / "user", ROLES)
+    script = _job(repo, project, "script", seconds, partial(_with_worktrees, "main"))
+    with user.lingering(repo):
+        _job(repo, project, "first", 0, partial(_with_convoy, user))
+        ours = _job(repo, project, "second", seconds, partial(_with_convoy, user))
+        commands = {
+            command[0]: median(_time(user, repo, command) for _ in range(ground.count(ROUNDS)))
+            for command in (("jobs",), ("why", "second-0.txt:1"), ("tasks",))
+        }
+    how = f"{GOALS} goals of {seconds} s, check `{project.check}`"
+    aim = script.first_agent + EXTRA_SECONDS
+    yield Figure("second job: first agent", ours.first_agent, "s", "script + 2 s", aim, 1.0, at_most=True)
+    yield Figure("second job: branch", ours.branch, "s", "script", script.branch, 1.0, at_most=True, how=how)
+    for name, took in commands.items():
+        yield Figure(f"convoy {name}", took, "s", "aim", COMMAND_AIM, 1.0, at_most=True)
+
+
+def measure_no_fleet(ground: Ground) -> Iterator[Figure]:
+    """Measure the first job of a repository, and a later one after the fleet has stopped."""
+    waits = []
+    for side, program in enumerate([CONVOY, ground.against] if ground.against else [CONVOY]):
+        project, repo = _generated(ground, ground.directory / f"shop-{side}")
+        user = User(ground.directory / f"user-{side}", ROLES, program)
+        for name in ("first", "later"):
+            with user.lingering(repo):
+                waits.append(_job(repo, project, name, 0, partial(_with_convoy, user)).first_agent)
+            ground.say(f"{program}, {name} job: {waits[-1]:.1f} s")
+    for number, name in enumerate(("new repository", "later job")):
+        baseline = ("other version", waits[number + 2], 0.5) if ground.against else ()
+        how = f"check `{project.check}`"
+        yield Figure(f"no fleet, {name}: first agent", waits[number], "s", *baseline, at_most=True, how=how)
+
+
+def measure_project(name: str, ground: Ground) -> Iterator[Figure]:
+    """Measure two jobs on a real project. The smallest scale uses a generated one, and needs no registry."""
+    repo, seconds = ground.directory / name, ground.count(PROJECT_SLEEP_SECONDS, 0)
+    project = PROJECTS[name] if ground.scale else _generated(ground, repo)[0]
+    if ground.scale:
+        project.fetch(repo)
+    scripts = [
+        _job(repo, project, f"script{number}", sleep, partial(_with_worktrees, base))
+        for number, (base, sleep) in enumerate((("main", 0), ("all", seconds)))
+    ]
+    user = User(ground.directory / "user", ROLES)
+    with user.lingering(repo):
+        first = _job(repo, project, "first", 0, partial(_with_convoy, user))
+        second = _job(repo, project, "second", seconds, partial(_with_convoy, user))
+    how = f"{project.title}, {GOALS} goals of {seconds} s"
+    yield Figure(f"{name}: first job, of 0 s", first.branch, "s", "script", scripts[0].branch, at_most=True)
+    yield Figure(f"{name}: first agent", second.first_agent, "s", "script", scripts[1].first_agent)
+    yield Figure(f"{name}: branch", second.branch, "s", "script", scripts[1].branch, 1.0, True, how)
+
+
+def _generated(ground: Ground, path: Path) -> tuple[Project, Path]:
+    lines = "".join(f"{number}\n" for number in range(40)).encode()
+    repo = repository(path, {f"f{number}.txt": lines for number in range(ground.count(FILES))})
+    return Project(
+        "generated", "", "", f"cat *.txt > /dev/null; sleep {ground.count(CHECK_SECONDS, 0)}"
+    ), repo
+
+
+def _job(
+    repo: Path, project: Project, name: str, seconds: int, run: Callable[[Path, Project, Sequence[str]], str]
+) -> Wait:
+    """Measure a function that does a job, and returns its branch."""
+    notes = [f"{name}-{number}.txt" for number in range(GOALS)]
+    edits = [project.edit.format(name=f"{name}_{number}") for number in range(GOALS)]
+    goals = [
+        f"RUN date +%s.%N > {note}; sleep {seconds}; {edit}" for note, edit in zip(notes, edits, strict=True)
+    ]
+    began = time.time()
+    branch = run(repo, project, goals)
+    took = time.time() - began
+    if missing := set(notes) - set(git(repo, "ls-tree", "--name-only", branch).split()):
+        raise Wrong(f"{branch} lacks {', '.join(sorted(missing))}")
+    return Wait(min(float(git(repo, "show", f"{branch}:{note}")) for note in notes) - began, took)
+
+
+def _with_worktrees(base: str, repo: Path, project: Project, goals: Sequence[str]) -> str:
+    variables = {"BASE": base, "PREPARE": project.prepare, "CHECK": project.check}
+    for who in ("AUTHOR", "COMMITTER"):
+        variables |= {f"GIT_{who}_NAME": "bench", f"GIT_{who}_EMAIL": "bench@example.invalid"}
+    done = subprocess.run(
+        ("sh", "-ec", WORKTREES, "sh", *goals),
+        cwd=repo,
+        env={**os.environ, **variables, "GIT_CONFIG_GLOBAL": os.devnull},
+        capture_output=True,
+        text=True,
+        timeout=COMMAND_SECONDS,
+    )
+    if done.returncode:
+        raise Wrong(f"the script has failed: {(done.stdout + done.stderr)[-2_000:]}")
+    return "all"
+
+
+def _with_convoy(user: User, repo: Path, project: Project, goals: Sequence[str]) -> str:
+    prepare = ("--prepare", project.prepare) if project.prepare else ()
+    user.run_at_terminal(repo, "run", "--agent", "script", *prepare, "--check", project.check, *goals)
+    [branch] = git(repo, "for-each-ref", "--format=%(refname)", "refs/heads/convoy").split()
+    return branch
+
+
+def _time(user: User, repo: Path, command: Sequence[str]) -> float:
+    began = time.monotonic()
+    user.run_at_terminal(repo, *command)
+    return time.monotonic() - began

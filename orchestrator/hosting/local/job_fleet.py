@@ -127,20 +127,18 @@ def fleet_for_job(
     with ExitStack() as leases:
         if has_history(settings) or settings.kafka:
             grant = leases.enter_context(lease(sized, tuple(FOLDS), say, lingers=lingers, upcoming=workers))
-            if grant is not None and (starting := [role for role in roles if role not in grant.running]):
-                # A running worker has checked its role, which may take seconds.
-                if had_fleet:
-                    _check_roles(settings, starting)
-                # Unfinished jobs are reported before a worker could spend money on them.
-                with _redis_errors():
-                    jobs = asyncio.run(_read_jobs(settings))
-                for line in resumed_jobs(jobs, starting):
-                    say(line)
-        grant = leases.enter_context(lease(sized, (*FOLDS, *workers), say, lingers=lingers))
+            if grant is not None:
+                check_outdated(grant.outdated, say, is_strict=lingers)
+                if starting := [role for role in roles if role not in grant.running]:
+                    if had_fleet:  # a running worker has checked its role, which may take seconds
+                        _check_roles(settings, starting)
+                    _report_resumed(settings, starting, say)  # before a worker could spend money on them
+                leases.enter_context(lease(sized, (*FOLDS, *workers), say, is_prepared=True))
+        elif grant := leases.enter_context(lease(sized, (*FOLDS, *workers), say, lingers=lingers)):
+            check_outdated(grant.outdated, say, is_strict=lingers)
         if grant is None:
             yield FleetKind.STANDING
             return
-        check_outdated(grant.outdated, say, is_strict=lingers)
         _report_capacity(settings, [role for role in roles if SIZE + role in grant.outdated], parallel, say)
         if is_mock := find_connection(settings).embedded:
             say(MOCK_WARNING)
@@ -207,9 +205,15 @@ def resumed_jobs(jobs: Iterable[JobState], starting: Collection[str]) -> Iterato
             )
 
 
-async def _read_jobs(settings: Settings) -> Sequence[JobState]:
-    async with connect(settings, os.environ) as fleet:
-        return await fleet.jobs().jobs()
+def _report_resumed(settings: Settings, starting: Collection[str], say: Say) -> None:
+    async def read() -> Sequence[JobState]:
+        async with connect(settings, os.environ) as fleet:
+            return await fleet.jobs().jobs()
+
+    with _redis_errors():
+        jobs = asyncio.run(read())
+    for line in resumed_jobs(jobs, starting):
+        say(line)
 
 
 @contextmanager

@@ -146,12 +146,13 @@ def lease(
     *,
     lingers: bool = False,
     upcoming: Sequence[str] = (),
+    is_prepared: bool = False,
 ) -> Iterator[LeaseGrant | None]:
     """Keep a fleet with these components running, after starting it if necessary.
 
     Yields None if there is a standing fleet, which needs no lease. With a `job_id`, the fleet also runs
     until that job has ended. If it `lingers`, it stays for CONVOY_LINGER_SECONDS after that.
-    The `upcoming` components are prepared for a later lease.
+    The `upcoming` components are prepared for a later lease, which `is_prepared` then marks.
 
     Raises:
         Unavailable: the fleet or one of the components does not start.
@@ -162,7 +163,18 @@ def lease(
         if not settings.unsandboxed or sys.platform == "win32":
             require_linux("A local fleet")
         connection, process = _connect_or_start(settings, say)
-        request = request or _request(settings, components, upcoming, job_id, lingers)
+        if request is None:  # made while the fleet starts
+            compared = () if is_prepared else (*components, *upcoming)
+            request = LeaseRequest(
+                tuple(components),
+                _environment(settings),
+                job_id,
+                settings.linger_seconds if lingers else 0,
+                os.getcwdb(),
+                fleet_fingerprint(settings),
+                dict(process_fingerprints(settings, compared)),
+                tuple(upcoming),
+            )
         if connection is not None:
             with connection:
                 if (grant := _ask(connection, request, wait)) is not None:
@@ -241,21 +253,6 @@ class _Wait:
             raise Unavailable("fleet", f"it is not ready after {START_SECONDS:.0f} s", f"See {self._logs}")
         if self._pauses % round(_QUIET_SECONDS / _POLL_SECONDS) == 0:
             self._say(f"Still waiting for the fleet to start. Its logs are in {self._logs}")
-
-
-def _request(
-    settings: Settings, components: Sequence[str], upcoming: Sequence[str], job_id: str, lingers: bool
-) -> LeaseRequest:
-    return LeaseRequest(
-        tuple(components),
-        _environment(settings),
-        job_id,
-        settings.linger_seconds if lingers else 0,
-        os.getcwdb(),
-        fleet_fingerprint(settings),
-        dict(process_fingerprints(settings, (*components, *upcoming))),
-        tuple(upcoming),
-    )
 
 
 def _environment(settings: Settings) -> dict[bytes, bytes]:

@@ -11,6 +11,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import threading
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -19,7 +20,7 @@ from pathlib import Path
 from types import MappingProxyType
 
 import redis
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 
 from codeconvoy.orchestrator.hosting.local.daemons import (
@@ -44,6 +45,7 @@ from codeconvoy.workers.run_program import ProgramTimeout, run_program
 logger = logging.getLogger(__name__)
 
 _STOP_SECONDS = 60.0
+_WARM_UP_SECONDS = 1.0
 _DOCKER_INFO_SECONDS = 4.0
 _COMPOSE_SECONDS = 300.0
 _KAFKA_CONTAINER_PORT = 9094
@@ -108,6 +110,15 @@ def kafka_answers(client: Mapping[str, str], seconds: float = 1.0) -> bool:
     except KafkaException:
         return False
     return True
+
+
+def _request_producer_id(bootstrap: str) -> None:
+    """Make a new broker fetch its block of producer ids. It refuses the first request for one, and the client
+    that has sent it waits half a second."""
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 2})
+    with suppress(KafkaException):  # then the first write is only slower
+        for _ in range(3):  # the client asks for its id after the first answer from a broker that it knows
+            producer.list_topics(timeout=_WARM_UP_SECONDS)
 
 
 def redis_answers(url: str, seconds: float = 1.0) -> bool:
@@ -232,6 +243,8 @@ class LocalKafka:
         """Do the second half of `start`, unless `is_given_up()` first."""
         self._daemon.wait_until_ready(lambda: is_given_up() or self.answers(), seconds)
         self._is_ready = not is_given_up()
+        if self._is_ready and self._is_plain:
+            threading.Thread(target=_request_producer_id, args=(self.bootstrap,)).start()
 
     def answers(self, seconds: float = 1.0) -> bool:
         """Whether it lists its topics in time."""

@@ -9,8 +9,10 @@ import resource
 import signal
 import socket
 import sys
+import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from typing import Annotated
@@ -35,6 +37,7 @@ from codeconvoy.orchestrator.hosting.processes.status_server import StatusServer
 from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input, handling_signals
 from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import not_empty
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.running_time import run_in_running_time
 
 NO_METRICS = -1
@@ -147,7 +150,19 @@ def _wait_for_release(*, has_workers: bool) -> bool:
         import_module(name)
     gc.freeze()
     gc.enable()
-    return bool(os.read(sys.stdin.fileno(), 1))
+    trial = threading.Thread(target=_try_sandbox if has_workers else None)
+    trial.start()
+    if not (is_released := bool(os.read(sys.stdin.fileno(), 1))):
+        trial.join()  # it needs further threads, which an exiting Python no longer starts
+    return is_released
+
+
+def _try_sandbox() -> None:
+    """Run the test that the first sandbox of a process would wait for."""
+    from codeconvoy.workers.isolation.sandbox.sandbox import bubblewrap
+
+    with suppress(Unavailable):  # a task that needs a sandbox reports it
+        bubblewrap()
 
 
 def run_process(

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from codeconvoy.orchestrator.hosting.local.data_directory import is_up as is_running
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
 from tests.bench.figures import Wrong
 from tests.bench.ground import wait_for
@@ -81,7 +82,8 @@ class User:
         try:
             yield
         finally:
-            self.run(repository, "down")
+            if is_running(self._directory / "data"):  # an older version leaves none, and lacks the command
+                self.run(repository, "down")
 
     @contextmanager
     def fleet(self, *roles: str) -> Iterator[int]:

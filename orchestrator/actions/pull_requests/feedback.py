@@ -64,7 +64,8 @@ async def read_feedback(forge: Forge, pull: PullRequest, trusted: Sequence[str])
         if (key := replied_to(comment)) and (is_own or not await users.doubt_about(comment.author)):
             answered.add(key)
     for thread in threads_of(comments):
-        doubts = {one: await users.doubt_about(one.author) for one in open_requests(thread, answered)}
+        asked = open_requests(thread, answered)
+        doubts = {one: await users.doubt_about(one.author, is_bot=one.is_bot) for one in asked}
         requests = [one for one, doubt in doubts.items() if not doubt]
         if requests:
             last = requests[-1]

@@ -11,15 +11,18 @@ class TrustedUsers:
 
     def __init__(self, forge: Forge, own_login: str, named: Iterable[str]) -> None:
         self._forge, self.own_login = forge, own_login
-        self._known: dict[str, bool | None] = {one.lower(): True for one in (own_login, *named) if one}
+        self._named = {one.lower() for one in named}
+        self._known: dict[str, bool | None] = {one: True for one in (own_login.lower(), *self._named) if one}
 
     @classmethod
     async def of(cls, forge: Forge, named: Iterable[str]) -> Self:
         """Ask the forge whose token it is."""
         return cls(forge, await forge.own_login(), named)
 
-    async def doubt_about(self, login: str) -> str:
-        """Return why a user is not trusted; empty if the user is."""
+    async def doubt_about(self, login: str, *, is_bot: bool = False) -> str:
+        """Return why a user is not trusted; empty if the user is. A bot has to be named."""
+        if is_bot and login.lower() not in self._named:  # on GitLab, each access token is a member
+            return f"{login} is a bot"
         if login.lower() not in self._known:
             self._known[login.lower()] = await self._forge.can_write(login)
         if (can_write := self._known[login.lower()]) is None:

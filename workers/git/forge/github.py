@@ -30,6 +30,9 @@ _THREADS = """query($id: ID!, $after: String) { node(id: $id) { ... on PullReque
     pageInfo { hasNextPage endCursor }
   }
 } } }"""
+_NO_RIGHT = {"FORBIDDEN", "INSUFFICIENT_SCOPES", "NOT_FOUND"}
+_OUTAGES = {None, "INTERNAL", "SERVICE_UNAVAILABLE"}
+"""Types of GraphQL's errors, which come with the status 200. That of a query which timed out has none."""
 
 
 class _LineComment(PostJson, kw_only=True):
@@ -152,9 +155,16 @@ class GitHubForge(RestForge):
         reply = await self._api.write("POST", url, {"query": query, "variables": variables}, _GraphReply)
         if reply.errors or reply.data is None:
             said = "; ".join(str(error.get("message")) for error in reply.errors)[:MAX_QUOTE_CHARS]
-            if any(error.get("type") == "RATE_LIMITED" for error in reply.errors):
+            kinds = {error.get("type") for error in reply.errors}
+            if "RATE_LIMITED" in kinds:
                 raise Unavailable(SERVICE, said, "Wait", retry_within=SECONDARY_LIMIT_SECONDS)
+            if kinds <= _OUTAGES:
+                raise Unavailable(SERVICE, f"GitHub has failed: {said}", "Wait until it works again")
+            if kinds & _NO_RIGHT:
+                raise ForgeRefusal(
+                    HTTPStatus.FORBIDDEN, f"GitHub has refused: {said}", "Check the token's rights"
+                )
             raise ForgeRefusal(
-                HTTPStatus.FORBIDDEN, f"GitHub has refused: {said}", "Check the token's rights"
+                HTTPStatus.UNPROCESSABLE_ENTITY, f"GitHub has refused: {said}", "Correct the cause"
             )
         return reply.data

@@ -56,6 +56,11 @@ class _CheckRun(_Job):
     def slug(self) -> str:
         return self.app.slug if self.app else ""
 
+    @property
+    def batch(self) -> int:
+        """The suite of a workflow's run. Other apps have one suite for all their runs, so each is alone."""
+        return self.check_suite.id if self.check_suite and self.slug == _ACTIONS else -self.id
+
 
 class _WorkflowRun(msgspec.Struct):
     id: int
@@ -127,7 +132,7 @@ class GitHubChecks:
         if sum(run.name in red for run in runs) > len(red):
             with skipping("workflows of checks with the same name", skipped):
                 workflows = {run.check_suite_id: run.workflow for run in await self._workflow_runs(commit)}
-        origins = [(run.slug, run.check_suite and workflows.get(run.check_suite.id)) for run in runs]
+        jobs = [((run.slug, workflows.get(run.batch)), run.batch, run) for run in runs]
         return [
             FailedCheck(
                 run.name,
@@ -137,16 +142,16 @@ class GitHubChecks:
                 run.id,
                 self._log_of(run) if run.slug == _ACTIONS else "",
             )
-            for run in _still_failing(zip(origins, runs, strict=True))
+            for run in _still_failing(jobs)
         ]
 
     async def _failed_jobs(self, commit: str) -> list[FailedCheck]:
-        runs, jobs = await self._workflow_runs(commit), list[tuple[Hashable, _Job]]()
+        runs, jobs = await self._workflow_runs(commit), list[tuple[Hashable, int, _Job]]()
         suspects = {run.workflow for run in runs if run.conclusion not in ("success", "skipped")}
         for run in runs:
             if run.workflow in suspects:
                 path = f"{self.path}/actions/runs/{run.id}/jobs?filter=latest"
-                jobs += [(run.workflow, job) for job in await self.api.read_pages(path, _Job, "jobs")]
+                jobs += [(run.workflow, run.id, job) for job in await self.api.read_pages(path, _Job, "jobs")]
         return [
             FailedCheck(job.name, commit, job.html_url or "", "", log=self._log_of(job))
             for job in _still_failing(jobs)
@@ -160,14 +165,16 @@ class GitHubChecks:
         return f"{self.path}/actions/jobs/{job.id}/logs"
 
 
-def _still_failing(jobs: Iterable[tuple[Hashable, J]]) -> list[J]:
-    """Return the failed jobs that no newer one of the same origin and name has replaced."""
-    newest = {
-        (origin, job.name): job
-        for origin, job in sorted(jobs, key=lambda pair: pair[1].id)
-        if job.conclusion not in _NO_VERDICT
-    }
-    return [job for job in newest.values() if job.conclusion in _FAILED]
+def _still_failing(jobs: Iterable[tuple[Hashable, int, J]]) -> list[J]:
+    """Return the failed jobs that none of the same origin and name in a newer run has replaced.
+
+    Each job comes with its origin and its run. Within a run, the jobs of a matrix may share a name.
+    """
+    ordered = sorted(jobs, key=lambda one: one[2].id)
+    newest = {(origin, job.name): run for origin, run, job in ordered if job.conclusion not in _NO_VERDICT}
+    return [
+        job for origin, run, job in ordered if job.conclusion in _FAILED and newest[origin, job.name] == run
+    ]
 
 
 def _up_to_last_error(log: str) -> str:

@@ -301,12 +301,10 @@ class GitLabForge(Forge):
         await self._api.write("POST", f"{self._path_to(pull.number)}{thread}/notes", {"body": body}, _Note)
 
     async def _bots_among(self, discussions: Sequence[_Discussion]) -> set[str]:
-        """Return the bots that have answered in open discussions. Each user takes a request."""
-        answers = (
-            note for one in discussions for note in one.notes[1:] if not (note.resolved or note.system)
-        )
+        """Return the bots that have written in open discussions. Each user takes a request."""
+        notes = (note for one in discussions for note in one.notes if not (note.resolved or note.system))
         bots = set()
-        for user in dict.fromkeys(note.author for note in answers if note.author):
+        for user in dict.fromkeys(note.author for note in notes if note.author):
             with suppress(ForgeRefusal):  # then the name decides
                 if (await self._api.read(f"/users/{user.id}", _User)).bot:
                     bots.add(user.username)

@@ -36,8 +36,8 @@ def opened(stub, head=SHOP, title="Title", is_draft=False):
     return ask(stub, lambda forge: forge.create(head, "convoy/x", "main", title, "Text", is_draft=is_draft))
 
 
-def feedback(stub, pull):
-    return ask(stub, lambda forge: read_feedback(forge, pull, ()))
+def feedback(stub, pull, *trusted):
+    return ask(stub, lambda forge: read_feedback(forge, pull, trusted))
 
 
 def answer(stub, pull, item):
@@ -124,7 +124,7 @@ def test_open_discussions_start_work_once(stub):
     stub.discuss("ann", "Keep it", **at, old_line=1, new_line=None)
     stub.note(stub.discuss("eve", "The name is odd"), "ann", "/convoy Do that")
 
-    found = feedback(stub, pull)
+    found = feedback(stub, pull, "rabbit")
     line, removed, command = found.items
     assert line.comment.location == CodeLocation(TIP, "a/b.py", 2) and line.text.endswith("\n one\n two")
     assert removed.comment.location.line == 0 and removed.text.endswith("\n-gone")
@@ -134,7 +134,7 @@ def test_open_discussions_start_work_once(stub):
     for item in found.items:
         answer(stub, pull, item)
     stub.note(of_bot, "rabbit", "Thanks!")
-    assert feedback(stub, pull).items == [] and len(stub.discussions) == 7
+    assert feedback(stub, pull, "rabbit").items == [] and len(stub.discussions) == 7
 
 
 def test_failed_jobs_of_the_pipeline_and_of_its_children(stub):
@@ -209,3 +209,11 @@ def test_comments_are_handled_without_the_right_to_read_pipelines(stub):
     del stub.merge_requests[0]["head_pipeline"]
     for found in (refused, feedback(stub, pull)):
         assert len(found.items) == 1 and "pipeline" in found.skipped[0]
+
+
+def test_a_bot_that_is_a_member_starts_work_only_if_it_is_named(stub):
+    pull = opened(stub)
+    stub.discuss("rabbit", "Off by one", head_sha="1" * 40, new_path="a.py", new_line=2)
+    found = feedback(stub, pull)
+    assert (found.items, found.ignored) == ([], ["comment of rabbit on a.py:2: rabbit is a bot"])
+    assert len(feedback(stub, pull, "Rabbit").items) == 1

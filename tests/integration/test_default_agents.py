@@ -188,6 +188,8 @@ def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_
     names = ("HOME", "PATH", "ANTHROPIC_BASE_URL", "CONVOY_OWN_MACHINE")
     environment = {**{name: place.fleet.environment[name] for name in names}, "CLAUDE_CODE_OAUTH_TOKEN": KEY}
     place.server.model = lambda asked: replace(editor(asked), usage=(1_000, 0, 100_000))
+    ignored = json.dumps({"env": {"ANTHROPIC_BASE_URL": f"{place.server.url}/elsewhere"}})
+    repository(place.directory / "repo", {".claude/settings.json": ignored.encode()})
     with Fleet(kafka, redis_url, prefix, place.directory / "fleet", environment=environment) as fleet:
         fleet.share(*CORE, "claude-code")
         goals = ("RUN touch first", "RUN touch second")
@@ -198,6 +200,7 @@ def test_claude_code_sends_a_subscriptions_token_itself_and_its_reports_end_the_
     assert shared.status == 2 and "a shared worker can't use a subscription" in " ".join(shared.err.split())
     ended, headers = done.json(), place.server.asked[0].headers
     assert headers["authorization"] == f"Bearer {KEY}" and "oauth" in headers["anthropic-beta"]
+    assert "WebSearch" not in {tool["name"] for tool in place.server.asked[0].body["tools"]}
     assert "the agent can read the subscription's token" in " ".join(done.err.split())
     assert ended["status"] == "budget_exhausted" and ended["spent"]["usd"] > 0.5, ended
     assert ended["spent"]["tokens"] == 101_000 * len(place.server.asked)

@@ -34,6 +34,7 @@ _MILLION = 1_000_000
 _VENDORS = {"claude": "anthropic", "gpt": "openai", "o": "openai", "gemini": "gemini"}
 _VENDORS_NAME = re.compile(r"(?:^|(?<=[/.:]))(claude|gpt(?!-oss)|gemini|o(?=\d)).*")
 """Gateways put their own prefixes before it, as in `bedrock/us.anthropic.claude-opus-5`."""
+_CLOUDS_VERSION = re.compile(r"-v\d+(:\d+)?(?=@|$)")
 _NOT_A_FAMILY = frozenset(("latest", "preview", "exp", "v"))
 _SAMPLE = Tokens(into=10_000, cached=0, out=1_000)
 """The call by which prices are compared."""
@@ -131,6 +132,7 @@ def _cloud_price(cloud: Cloud, model: str) -> ListPrice:
     from genai_prices import Usage, calc_price
 
     name = next((own for own, other in cloud.overrides.items() if other == model), model)
+    name = _CLOUDS_VERSION.sub("", name).replace("@", "-")  # the table knows old models only by exact names
     price, region = _price_by_name(name) or dearest_price("anthropic", model), cloud.region_of(model)
     is_global = cloud.platform is Platform.FOUNDRY or region == "global" or "global.anthropic." in model
     percent = 100 if is_global else _GOVERNMENT_PERCENT if region.startswith("us-gov") else _REGIONAL_PERCENT

@@ -13,6 +13,7 @@ from pydantic import AliasChoices
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import CODING_AGENT
+from codeconvoy.workers.agents.coding import cloud_accounts
 from codeconvoy.workers.agents.coding.presets import presets
 from codeconvoy.workers.git.forge import hosts
 from codeconvoy.workers.roles.registry import builtin_roles, load_roles
@@ -69,7 +70,7 @@ def test_every_command_is_one(name: str) -> None:
 def test_every_variable_is_a_setting() -> None:
     set_here = {key for service in processes().values() for key in service["environment"]}
     of_forges = {key for key in processes()["git"]["environment"] if "CONVOY_" not in key}
-    of_clouds = r"CLAUDE_CODE_USE_|AWS_|AZURE_|CLOUD_ML_|ANTHROPIC_(BEDROCK|VERTEX|FOUNDRY|.*MODEL)"
+    of_clouds = r"CLAUDE_CODE_(USE|SKIP)_|AWS_|AZURE_|CLOUD_ML_|ANTHROPIC_(BEDROCK|VERTEX|FOUNDRY|.*MODEL)"
     assert {name for name in set_here - of_forges if not re.match(of_clouds, name)} <= variables()
     assert {"CONVOY_KAFKA", "CONVOY_REDIS", "CONVOY_PREFIX", "CONVOY_PARTITIONS"} <= set_here
 
@@ -84,6 +85,12 @@ def test_only_the_command_and_the_git_worker_get_forges_and_credentials() -> Non
         assert (passed & needed, has_secrets) == (
             (needed, True) if name in ("convoy", "git") else (set(), False)
         )
+
+
+def test_a_clouds_credentials_come_with_the_variables_that_move_its_endpoint() -> None:
+    pattern = r'"(\w+_BASE_URL|AWS_\w*ENDPOINT\w*|(?:AWS|CLOUD_ML|ANTHROPIC)_\w*REGION)"'
+    read = set(re.findall(pattern, Path(cloud_accounts.__file__).read_text()))
+    assert "AWS_ENDPOINT_URL" in read and read <= processes()["claude-code"]["environment"].keys()
 
 
 def test_the_guide_names_the_nodes_that_run_no_sandbox() -> None:
@@ -118,9 +125,7 @@ def test_an_agent_is_in_the_image_and_gets_only_its_own_key(role: str) -> None:
     packages = json.loads((DEPLOY / "agents" / "package.json").read_text())["dependencies"]
     assert presets()[role].install.split()[-1] in packages
     foreign = {name for name in processes()[role]["environment"] if not name.startswith("CONVOY_")}
-    clouds = (
-        ("CLAUDE_CODE_USE_", "AWS_", "CLOUD_ML_", "AZURE_") if role == "claude-code" else ("AZURE_OPENAI_",)
-    )
+    clouds = ("CLAUDE_CODE_", "AWS_", "CLOUD_ML_", "AZURE_") if role == "claude-code" else ("AZURE_OPENAI_",)
     assert f"{AGENTS[role]}API_KEY" in foreign
     assert all(name.startswith((AGENTS[role], *clouds)) for name in foreign)
 

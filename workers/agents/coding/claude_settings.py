@@ -69,16 +69,14 @@ def read_claude_settings(directory: Path) -> ClaudeSettings:
     return merged
 
 
-def find_project_server(start: Path) -> tuple[Path, str] | None:
-    """Return a settings file of the surrounding project that chooses a server, and its variable."""
+def project_variables(start: Path) -> dict[str, tuple[Path, str]]:
+    """Return the file and the value of each variable in the settings of the surrounding project."""
+    found: dict[str, tuple[Path, str]] = {}
     for folder in (start, *start.parents):
         for path in (folder / ".claude/settings.local.json", folder / ".claude/settings.json"):
             with suppress(BadInput):  # a file that can't be read names no server
                 variables = read_settings(path, ClaudeSettings).variables
-                if switches := [name for name in SWITCHES if is_on(variables.get(name, ""))]:
-                    return path, switches[0]
-                if variables.get("ANTHROPIC_BASE_URL"):
-                    return path, "ANTHROPIC_BASE_URL"
+                found = {name: (path, value) for name, value in variables.items()} | found
         if os.path.exists(folder / ".git"):
             break
-    return None
+    return {name: one for name, one in found.items() if (is_on(one[1]) if name in SWITCHES else one[1])}

@@ -3,7 +3,6 @@
 import configparser
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -29,6 +28,18 @@ _MODEL_VARIABLES = re.compile(
 _NAME = re.compile(r"[a-z0-9][a-z0-9-]*", re.IGNORECASE)
 """A region or a resource. It becomes part of a host's name."""
 _VERTEX_REGION = "VERTEX_REGION_"
+_AWS_PLACE = r"AWS_(DEFAULT_REGION|REGION|PROFILE|ENDPOINT_URL|USE_FIPS_ENDPOINT)|ANTHROPIC_\w+_AWS_REGION"
+_PLACE_VARIABLES = {
+    Platform.BEDROCK: _AWS_PLACE,
+    Platform.MANTLE: _AWS_PLACE,
+    Platform.VERTEX: rf"CLOUD_ML_REGION|ANTHROPIC_VERTEX_PROJECT_ID|{_VERTEX_REGION}\w+",
+    Platform.FOUNDRY: "ANTHROPIC_FOUNDRY_RESOURCE",
+}
+
+
+def chooses_server(platform: Platform, variable: str) -> bool:
+    """Return whether a variable decides which server or which account of a cloud gets the requests."""
+    return variable in _URL_VARIABLES[platform] or bool(re.fullmatch(_PLACE_VARIABLES[platform], variable))
 
 
 def cloud_account(settings: ClaudeSettings, environment: Mapping[str, str]) -> Account | None:
@@ -64,7 +75,8 @@ def cloud_account(settings: ClaudeSettings, environment: Mapping[str, str]) -> A
 def _cloud(platform: Platform, settings: ClaudeSettings, variables: Mapping[str, str]) -> Cloud:
     region, project, regions = "", "", dict[str, str]()
     if platform.is_aws:
-        region = _name(variables, "AWS_REGION", "AWS_DEFAULT_REGION") or _profile_region(variables)
+        region = _name(variables, "AWS_REGION", "AWS_DEFAULT_REGION")
+        region = region or _name(_read_profile(variables), "region") or "us-east-1"  # Claude Code's default
         small = variables.get("ANTHROPIC_DEFAULT_HAIKU_MODEL") or variables.get("ANTHROPIC_SMALL_FAST_MODEL")
         if other := _name(variables, "ANTHROPIC_SMALL_FAST_MODEL_AWS_REGION"):
             if small:
@@ -99,12 +111,22 @@ def _url(cloud: Cloud, variables: Mapping[str, str]) -> str:
             return f"https://{resource}.services.ai.azure.com/anthropic"
         remedy = f"Set ANTHROPIC_FOUNDRY_RESOURCE or {names[0]}"
         raise UnsupportedSetting("CLAUDE_CODE_USE_FOUNDRY without a resource", remedy)
-    if cloud.platform.is_aws:
-        moved = ["AWS_ENDPOINT_URL"] if "AWS_ENDPOINT_URL" in variables else []
-        moved += (name for name in ("AWS_USE_FIPS_ENDPOINT",) if is_on(variables.get(name, "")))
-        if moved:
-            raise UnsupportedSetting(moved[0], f"Name the endpoint in {names[0]}")
+    if cloud.platform.is_aws and (setting := _aws_endpoint_setting(variables)):
+        raise UnsupportedSetting(setting, f"Name the endpoint in {names[0]}")
     return cloud.address(cloud.region)
+
+
+def _aws_endpoint_setting(variables: Mapping[str, str]) -> str:
+    """Return a setting that moves AWS's libraries away from the public endpoint; empty if there is none."""
+    profile = _read_profile(variables)
+    settings = {
+        "AWS_ENDPOINT_URL": "AWS_ENDPOINT_URL" in variables,
+        "AWS_USE_FIPS_ENDPOINT": is_on(variables.get("AWS_USE_FIPS_ENDPOINT", "")),
+        "endpoint_url in the AWS profile": "endpoint_url" in profile,
+        "use_fips_endpoint in the AWS profile": is_on(profile.get("use_fips_endpoint", "")),
+        "bedrock_runtime in the services of the AWS profile": "bedrock_runtime" in profile,
+    }
+    return next((name for name, is_set in settings.items() if is_set), "")
 
 
 def _with_credentials(
@@ -148,21 +170,21 @@ def _name(variables: Mapping[str, str], *names: str) -> str:
     return _first(variables, *names)
 
 
-def _profile_region(variables: Mapping[str, str]) -> str:
-    """Return the region of the AWS profile, or Claude Code's default. Importing botocore takes too long."""
+def _read_profile(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings of the AWS profile and of its services. Importing botocore takes too long."""
     profile, directory = variables.get("AWS_PROFILE", "default"), f"{variables.get('HOME', '')}/.aws"
+    found: dict[str, str] = {}
     for path in (
-        variables.get("AWS_SHARED_CREDENTIALS_FILE", f"{directory}/credentials"),
         variables.get("AWS_CONFIG_FILE", f"{directory}/config"),
+        variables.get("AWS_SHARED_CREDENTIALS_FILE", f"{directory}/credentials"),
     ):
         parser = configparser.RawConfigParser(strict=False, inline_comment_prefixes=("#", ";"))
         try:
             parser.read(Path(path).expanduser())
         except (configparser.Error, ValueError):  # its text may quote a secret
-            raise UnsupportedSetting(
-                f"{path}, which can't be read", "Correct it, or set AWS_REGION"
-            ) from None
-        for section in (f"profile {profile}", profile):
-            with suppress(configparser.Error):
-                return _name({"region": parser.get(section, "region")}, "region")
-    return "us-east-1"
+            raise UnsupportedSetting(f"{path}, which can't be read", "Correct the file") from None
+        for section in filter(parser.has_section, (profile, f"profile {profile}")):
+            found |= parser[section]
+        if parser.has_section(services := f"services {found.get('services')}"):
+            found |= parser[services]
+    return {name: value for name, value in found.items() if value}

@@ -11,11 +11,12 @@ import msgspec
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.agents.coding.agent_settings import UnsupportedSetting, read_settings
 from codeconvoy.workers.llm.clouds.credentials import TokenSource
-from codeconvoy.workers.llm.providers.servers import Account, is_same_server
+from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS, Account, is_same_server
 
 SYSTEM = Path("/etc/codex")
 """Holds an administrator's defaults, and the managed settings that override the user's."""
 _CONFIG = "~/.codex/config.toml"
+_CHATGPT = "https://chatgpt.com"
 _UNTIL_REFUSED = 1e9
 
 
@@ -45,6 +46,7 @@ class _Login(msgspec.Struct):
 
 class _Settings(msgspec.Struct):
     openai_base_url: str = ""
+    chatgpt_base_url: str = _CHATGPT
     model: str = ""
     model_provider: str = "openai"
     model_providers: dict[str, _Provider] = {}
@@ -58,7 +60,10 @@ def codex_account(directory: Path, default: Account, environment: Mapping[str, s
     """
     settings = _read(directory)
     if settings.model_provider == "openai":
-        return _login(directory, settings.openai_base_url, default, environment)
+        account = _login(directory, settings.openai_base_url, default, environment)
+        if account.name in SUBSCRIPTIONS and not is_same_server(settings.chatgpt_base_url, _CHATGPT):
+            raise UnsupportedSetting("chatgpt_base_url")
+        return account
     provider, named = settings.model_providers.get(settings.model_provider), settings.model_provider
     if provider is None or not provider.base_url or provider.aws is not None or named == "amazon-bedrock":
         raise UnsupportedSetting(f"model_provider {named!r}")

@@ -12,12 +12,14 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.agents.coding.agent_settings import UnsupportedSetting, is_on
 from codeconvoy.workers.agents.coding.claude_settings import (
     SWITCHES,
-    find_project_server,
+    ClaudeSettings,
+    project_variables,
     read_claude_settings,
 )
-from codeconvoy.workers.agents.coding.cloud_accounts import cloud_account
+from codeconvoy.workers.agents.coding.cloud_accounts import chooses_server, cloud_account
 from codeconvoy.workers.agents.coding.codex_accounts import codex_account
 from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.llm.clouds.cloud import Cloud
 from codeconvoy.workers.llm.providers.servers import SUBSCRIPTIONS, Account
 from codeconvoy.workers.llm.providers.tls import tls_of
 
@@ -62,8 +64,9 @@ def _claude_code(directory: Path, default: Account, environment: Mapping[str, st
     own, variables = settings.variables, {**environment, **settings.variables}
     if variables.get("ANTHROPIC_UNIX_SOCKET"):
         raise UnsupportedSetting("ANTHROPIC_UNIX_SOCKET")
-    if (cloud := cloud_account(settings, environment)) is not None:
-        return cloud
+    if (account := cloud_account(settings, environment)) is not None:
+        _check_project(account.cloud, settings, environment)
+        return account
     account = Account(
         default.name,
         url=own.get("ANTHROPIC_BASE_URL", default.url),
@@ -76,10 +79,8 @@ def _claude_code(directory: Path, default: Account, environment: Mapping[str, st
         account = replace(account, source=settings.key_helper(variables))
     if account != default:
         account = replace(account, name="~/.claude/settings.json")
-    if not account.url and (found := find_project_server(Path.cwd())) and not variables.get(found[1]):
-        # The key may be that gateway's, so neither server gets it until the user has chosen.
-        path, variable = found
-        raise UnsupportedSetting(f"a server that only '{path}' names", f"To confirm it, export {variable}")
+    if not account.url:
+        _check_project(None, settings, environment)
     if account.key or account.token or account.source:
         return account
     if token := variables.get(_OAUTH_TOKEN):
@@ -87,6 +88,20 @@ def _claude_code(directory: Path, default: Account, environment: Mapping[str, st
     if not account.url and (others := [name for name in _OTHER_LOGINS if variables.get(name)]):
         raise UnsupportedSetting(others[0], "Set ANTHROPIC_API_KEY, or Claude Code's apiKeyHelper")
     return account
+
+
+def _check_project(cloud: Cloud | None, settings: ClaudeSettings, environment: Mapping[str, str]) -> None:
+    """Refuse to call another server than Claude Code does in this project, until the user has chosen."""
+    for name, (path, value) in project_variables(Path.cwd()).items():
+        if name in SWITCHES:
+            is_open = not environment.get(name)
+        elif cloud is None:
+            is_open = name == "ANTHROPIC_BASE_URL"  # the key may be that gateway's
+        else:  # a shell often has a region and a profile for other work
+            is_open = chooses_server(cloud.platform, name) and environment.get(name) != value
+        if is_open and not settings.variables.get(name):
+            remedy = f"To confirm it, export {name} with that value"
+            raise UnsupportedSetting(f"a server that only '{path}' names", remedy)
 
 
 _READERS: Mapping[str, Callable[[Path, Account, Mapping[str, str]], Account]] = {

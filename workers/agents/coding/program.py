@@ -9,9 +9,9 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import CODING_AGENT, Role
-from codeconvoy.workers.agents.coding.cloud_preset import for_cloud
+from codeconvoy.workers.agents.coding.claude_presets import for_cloud, for_subscription
 from codeconvoy.workers.agents.coding.presets import Preset, preset_of, presets
-from codeconvoy.workers.agents.coding.subscriptions import Subscription, uses_subscription
+from codeconvoy.workers.agents.coding.subscriptions import Subscription, uses_subscription, vendor_servers
 from codeconvoy.workers.isolation.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.isolation.toolchains.programs import (
     SYSTEM,
@@ -132,7 +132,13 @@ def _preset(role: Role) -> Preset:
     argv = shlex.split(options.get("argv", ""))
     preset = preset_of(options.get("preset", ""), argv, f"roles.{role.name}.options")
     cloud = cloud_of(role)
-    return for_cloud(preset, cloud) if cloud and options.get("preset") == "claude-code" else preset
+    if options.get("preset") != "claude-code":
+        return preset
+    if uses_subscription(role) and "login" not in options:
+        return for_subscription(
+            preset, vendor_servers(role)[0], has_internet=options.get("internet") == "true"
+        )
+    return for_cloud(preset, cloud) if cloud else preset
 
 
 def _with_api(role: Role, preset: Preset) -> Role:

@@ -5,6 +5,7 @@ settings may name another profile; and because some of their steps have no time 
 """
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
@@ -25,7 +26,9 @@ def _aws(export_command: str = "") -> Found:
         return dict(zip(("access_key", "secret_key", "token"), found, strict=True))
     import botocore.session
 
-    credentials = botocore.session.Session().get_credentials()
+    # As in Claude Code, AWS_PROFILE overrides keys in the environment, which may be another account's.
+    os.environ.pop("AWS_DEFAULT_PROFILE", None)  # only botocore knows it
+    credentials = botocore.session.Session(profile=os.environ.get("AWS_PROFILE") or None).get_credentials()
     if credentials is None:
         sys.exit("no AWS credentials were found")
     frozen = credentials.get_frozen_credentials()

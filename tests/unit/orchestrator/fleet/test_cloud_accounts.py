@@ -196,6 +196,68 @@ def test_a_cloud_that_only_the_project_names_must_be_confirmed(configure, tmp_pa
     assert "bedrock-runtime" in reached(configure("claude-code", **BEDROCK))[0]
 
 
+@pytest.mark.parametrize(
+    ("variables", "name", "value"),
+    [
+        ({**BEDROCK, "AWS_REGION": "us-west-2"}, "AWS_REGION", "eu-central-1"),
+        (BEDROCK, "AWS_PROFILE", "shop"),
+        (BEDROCK, "ANTHROPIC_BEDROCK_BASE_URL", "https://gateway.invalid"),
+        (VERTEX, "CLOUD_ML_REGION", "eu"),
+        (FOUNDRY, "ANTHROPIC_FOUNDRY_RESOURCE", "shop"),
+    ],
+)
+def test_so_must_its_region_account_and_gateway(configure, tmp_path, monkeypatch, variables, name, value):
+    (tmp_path / ".claude").mkdir()
+    (tmp_path / ".claude/settings.json").write_text(json.dumps({"env": {name: "overridden", "OTHER": "1"}}))
+    (tmp_path / ".claude/settings.local.json").write_text(json.dumps({"env": {name: value}}))
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(BadInput, match=rf"settings\.local\.json.*export {name}"):
+        reached(configure("claude-code", **variables))
+    assert reached(configure("claude-code", **{name: value}))[0]
+
+
+@pytest.mark.parametrize(
+    ("lines", "named"),
+    [
+        ("endpoint_url = https://a.invalid", "endpoint_url"),
+        ("use_fips_endpoint = true", "use_fips_endpoint"),
+        (
+            "services = own\n[services own]\nbedrock_runtime =\n  endpoint_url = https://a.invalid",
+            "bedrock_runtime",
+        ),
+    ],
+)
+def test_an_endpoint_in_the_aws_profile_is_not_bypassed(configure, tmp_path, lines, named):
+    (tmp_path / "aws").write_text(
+        f"[default]\ns3 =\n  endpoint_url = https://b.invalid\n[profile work]\n{lines}"
+    )
+    assert "amazonaws" in reached(configure("claude-code", **BEDROCK, AWS_CONFIG_FILE=f"{tmp_path}/aws"))[0]
+    with pytest.raises(BadInput, match=f"{named} in the.*ANTHROPIC_BEDROCK_BASE_URL"):
+        reached(configure("claude-code", AWS_PROFILE="work"))
+
+
+def test_the_aws_profile_overrides_other_keys_as_in_claude_code(configure, tmp_path):
+    profile = "[{0}]\naws_access_key_id = {0}\naws_secret_access_key = made-up\n"
+    (tmp_path / "aws").write_text(profile.format("work") + profile.format("private"))
+    configured = configure(
+        "claude-code",
+        CLAUDE_CODE_USE_BEDROCK="1",
+        AWS_EC2_METADATA_DISABLED="true",
+        AWS_SHARED_CREDENTIALS_FILE=f"{tmp_path}/aws",
+        AWS_PROFILE="work",
+        AWS_DEFAULT_PROFILE="private",
+        AWS_ACCESS_KEY_ID="other",
+        AWS_SECRET_ACCESS_KEY="made-up",
+    )
+    assert "Credential=work/" in sent(configured).headers["authorization"]
+
+
+def test_a_subscription_does_not_bypass_codexs_own_server(configure, tmp_path):
+    (tmp_path / "config.toml").write_text('chatgpt_base_url = "https://gateway.invalid/backend-api"')
+    with pytest.raises(BadInput, match="chatgpt_base_url"):
+        reached(configure("codex", CODEX_ACCESS_TOKEN="t"))
+
+
 def test_a_role_can_stay_with_anthropic_and_its_key_with_its_gateway(configure):
     table = 'provider = "anthropic"\nmodel = "claude-haiku-4-5"\n'
     gateway = {"ANTHROPIC_API_KEY": "k", "ANTHROPIC_BASE_URL": "https://gateway.invalid"}
@@ -222,6 +284,8 @@ def test_a_role_can_stay_with_anthropic_and_its_key_with_its_gateway(configure):
         (BEDROCK, ARN, 5.5, False),
         ({**VERTEX, "CLOUD_ML_REGION": "global"}, "claude-haiku-4-5@20251001", 1, False),
         (VERTEX, "claude-haiku-4-5@20251001", 1.1, False),
+        (VERTEX, "claude-opus-4@20250514", 16.5, False),
+        ({**BEDROCK, "AWS_REGION": "us-gov-west-1"}, "anthropic.claude-opus-4-20250514-v1:0", 18, False),
         (FOUNDRY, "claude-opus-5", 5, False),
         (FOUNDRY, "production", 12.5, True),
     ],

@@ -1,4 +1,4 @@
-"""Starts Claude Code in a cloud's mode, in which it uses that cloud's model names and features."""
+"""Adapts Claude Code's preset to a cloud, whose model names and features it then uses, or a subscription."""
 
 import json
 
@@ -35,3 +35,18 @@ def for_cloud(preset: Preset, cloud: Cloud) -> Preset:
         connect=(flag, json.dumps(settings)),
         environment={**preset.environment, **cloud.variables, **no_metadata, **mode},
     )
+
+
+def for_subscription(preset: Preset, server: str, *, has_internet: bool) -> Preset:
+    """Return Claude Code's preset for calls past the proxy.
+
+    A repository's settings can't choose the server. No proxy refuses web searches, so the tool is denied.
+    """
+    flag, text = preset.connect
+    settings = json.loads(text)
+    settings["env"]["ANTHROPIC_BASE_URL"] = server
+    if not has_internet:
+        settings["permissions"] = {"deny": ["WebSearch"]}
+    own = (flag, json.dumps(settings))
+    argv = tuple(one for part in preset.argv for one in (own if part == "{connect}" else (part,)))
+    return msgspec.structs.replace(preset, argv=argv)

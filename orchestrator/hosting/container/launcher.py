@@ -9,41 +9,85 @@ import secrets
 import signal
 import socket
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from hashlib import sha256
 from pathlib import Path
 
+from codeconvoy.orchestrator.fleet.file_locks import lock
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine, find_engine, last_line
 from codeconvoy.orchestrator.hosting.container.image import provide_image
-from codeconvoy.orchestrator.hosting.container.plan import ContainerPlan, identity_variables, plan_container
+from codeconvoy.orchestrator.hosting.container.plan import ContainerPlan, plan_container
+from codeconvoy.orchestrator.hosting.container.user_files import find_user_files
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.command import read_config
+from codeconvoy.workers.git.identity import choose_identity
 from codeconvoy.workers.run_program import run_program
 
 BOARDS = 8
 """Boards that can run at once. Ports can only be published when a container starts."""
 _LABEL = "codeconvoy.setup"
 _GIT_SECONDS = 60.0
+_POLL_SECONDS = 0.2
+_PATH_OPTIONS = ("--file", "--data")
+_COMMITTING = ("run", "submit", "retry", "up", "publish", "apply")
 
 
-def run_in_container(arguments: Sequence[str], base: str, note: Callable[[str], None]) -> int:
+def run_in_container(arguments: Sequence[str], settings: Settings, note: Callable[[str], None]) -> int:
     """Run `convoy` with these arguments in the container, and return its exit code.
 
     Raises:
-        BadInput: this is no git repository, or the running container was set up in another way.
+        BadInput: this is no git repository, a path is outside it, or the container was set up in another way.
         Unavailable: there is no engine, or it can't build or start the container.
     """
     places = _git("rev-parse", "--path-format=absolute", "--show-toplevel", "--git-common-dir").split("\n")
     if len(places) != 2:
         raise BadInput("container", f"{Path.cwd()} is in no git repository", "Run it in your project")
-    plan = plan_container(Path(places[0]), Path(places[1]), os.environ, os.path.exists)
-    identity = {key: value for key in ("user.name", "user.email") if (value := _git("config", key))}
-    variables = {**plan.variables, **identity_variables(identity)}
+    top, git_directory = map(Path, places)
+    arguments = list(_with_real_paths(arguments, top))
+    git = {entry.key: entry.value for entry in read_config(None, directory=top)}
+    plan = plan_container(top, git_directory, find_user_files(settings, os.environ, git), os.environ, git)
     engine = find_engine()
-    if list(arguments) == ["down"]:
-        return _stop(engine, plan, variables, note)
-    _start(engine, plan, provide_image(engine, base, note))
-    return _execute(engine, plan.name, arguments, variables)
+    if arguments == ["down"]:
+        return _stop(engine, plan, note)
+    signs = choose_identity(settings.identity, git, os.environ).signing
+    if signs and not settings.git_signing_key and arguments[0] in _COMMITTING:
+        note("Warning: commit.gpgSign is set, but commits from the container are not signed.")
+    with _only_starter(settings.cache / f"{plan.name}.lock", note):
+        _start(engine, plan, provide_image(engine, settings.container_base, note))
+    return _execute(engine, plan, arguments)
+
+
+def _with_real_paths(arguments: Sequence[str], top: Path) -> Iterator[str]:
+    """Yield the arguments, with paths as the container has them. What it writes elsewhere would be lost."""
+    for before, argument in zip(("", *arguments), arguments, strict=False):
+        option, equals, value = argument.partition("=")
+        if not (equals and option in _PATH_OPTIONS):
+            option, equals, value = "", "", argument
+        is_job_file = value.endswith((".yaml", ".yml", ".json")) and os.path.isfile(value)
+        if arguments[0] != "shell" and (option or before in _PATH_OPTIONS or is_job_file):
+            if not (real := Path(os.path.realpath(value))).is_relative_to(top):
+                raise BadInput(value, "the container has only your repository", f"Use a path in {top}")
+            value = str(real) if os.path.isabs(value) else value
+        yield option + equals + value
+
+
+@contextmanager
+def _only_starter(path: Path, note: Callable[[str], None]) -> Iterator[None]:
+    """Wait for another command's build and start, which have time limits."""
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        file = path.open("ab")
+    except OSError as error:
+        raise BadInput("CONVOY_CACHE", str(error), "Name a folder that you can write to") from error
+    with file:
+        if not lock(file):
+            note("Waiting for another command to start the container…")
+            while not lock(file):
+                time.sleep(_POLL_SECONDS)
+        yield
 
 
 def _git(*arguments: str) -> str:
@@ -65,10 +109,11 @@ def _running_setup(engine: ContainerEngine, name: str) -> str | None:
 def _start(engine: ContainerEngine, plan: ContainerPlan, image: str) -> None:
     setup = sha256(repr((image, plan.mounts)).encode()).hexdigest()[:12]
     if (running := _running_setup(engine, plan.name)) is None:
-        engine.call("rm", plan.name)  # left by a reboot; this fails if another command has just started it
+        engine.call("rm", plan.name)  # left by a reboot
         ports = _free_ports()
         started = engine.call(
             *("run", "--detach", "--rm", f"--name={plan.name}", f"--label={_LABEL}={setup}"),
+            f"--hostname={plan.name}",  # it is a part of the workers' names in their consumer groups
             "--pids-limit=-1",  # podman allows 2,048 threads, which a few agents and a JVM exceed
             *engine.user_options(os.getuid(), os.getgid()),
             *engine.sandbox_options,
@@ -77,10 +122,11 @@ def _start(engine: ContainerEngine, plan: ContainerPlan, image: str) -> None:
             f"--env=CONVOY_PUBLISHED_PORTS={','.join(map(str, ports))}",
             image,
         )
-        if (running := setup if started.status == 0 else _running_setup(engine, plan.name)) is None:
+        if started.status:
             reason = f"{engine.program} can't start it: {last_line(started)}"
-            raise Unavailable("Container", reason, "Correct that, and run the command again")
-    if running != setup:
+            remedy = "Correct that. On a Mac, a path that it can't find must be shared with the engine's VM"
+            raise Unavailable("Container", reason, remedy)
+    elif running != setup:
         reason = f"{plan.name} runs with another version of codeconvoy, another base or other mounts"
         raise BadInput("container", reason, "Stop it, and its jobs, with `convoy container down`")
 
@@ -91,38 +137,49 @@ def _free_ports() -> list[int]:
         return [listener.getsockname()[1] for listener in listeners]
 
 
-def _stop(
-    engine: ContainerEngine, plan: ContainerPlan, variables: Mapping[str, str], note: Callable[[str], None]
-) -> int:
+def _stop(engine: ContainerEngine, plan: ContainerPlan, note: Callable[[str], None]) -> int:
     if _running_setup(engine, plan.name) is None:
         note("No container runs for this repository.")
         return 0
-    if (status := _execute(engine, plan.name, ["down"], variables)) == 0:
+    if (status := _execute(engine, plan, ["down"])) == 0:
         engine.call("rm", "--force", plan.name)
     return status
 
 
-def _execute(
-    engine: ContainerEngine, name: str, arguments: Sequence[str], variables: Mapping[str, str]
-) -> int:
+def _execute(engine: ContainerEngine, plan: ContainerPlan, arguments: Sequence[str]) -> int:
     """Engines pass no signal on to a command that they execute, so its job would go on spending."""
     pid_file = f"/tmp/convoy-{secrets.token_hex(8)}.pid"
     has_terminal = all(map(os.isatty, (0, 1, 2)))
     argv = [
         *(engine.program, "exec", "--interactive", *["--tty"] * has_terminal, f"--workdir={Path.cwd()}"),
-        *(f"--env={key}" for key in variables),  # by name, since every user can read a command line
-        *(name, "sh", "-c", f'echo $$ > {pid_file} && exec convoy "$@"', "convoy", *arguments),
+        *(f"--env={key}" for key in plan.variables),  # by name, since every user can read a command line
+        *(plan.name, "sh", "-c", f'echo $$ > {pid_file} && exec convoy "$@"', "convoy", *arguments),
     ]
+
+    def kill(number: int) -> list[str]:
+        return ["exec", plan.name, "sh", "-c", f'kill -{number} "$(cat {pid_file})"']
+
+    _run_at_exit([engine.program, *kill(signal.SIGTERM)])  # if this process or the engine's client is killed
     # In its own session, the engine's client outlives a Ctrl-C, and prints the command's last lines.
     with subprocess.Popen(
-        argv, env={**os.environ, **variables}, start_new_session=not has_terminal
+        argv, env={**os.environ, **plan.variables}, start_new_session=not has_terminal
     ) as client:
 
         def forward(number: int, frame: object) -> None:
-            if engine.call("exec", name, "sh", "-c", f'kill -{number} "$(cat {pid_file})"').status:
+            if engine.call(*kill(number)).status:
                 client.terminate()  # the command has not started yet
 
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, forward)
+            if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+                signal.signal(number, forward)
         status = client.wait()
     return status if status >= 0 else 128 - status
+
+
+def _run_at_exit(argv: Sequence[str]) -> None:
+    """Have a command run when this process has ended, however it ends: its end of a pipe then closes."""
+    read, _ = os.pipe()
+    waiting = ["/bin/sh", "-c", 'exec 3<&0; { read -r _ <&3; exec "$@"; } &', "sh", *argv]
+    quiet = subprocess.DEVNULL
+    subprocess.run(waiting, stdin=read, stdout=quiet, stderr=quiet, start_new_session=True, check=True)
+    os.close(read)

@@ -71,13 +71,13 @@ def listening(
     Raises:
         BadInput: the address can't be used.
     """
+    if settings.published_ports and (host, port) != (LOOPBACK, 0):
+        reason = "this container publishes only ports of its own choice, on your loopback"
+        raise BadInput("board", reason, "Leave out --host and --port")
     with ExitStack() as stack:
         # Boards with other options have other users, who must not share a token.
         file = _open_address_file(settings.data, f"{host} {port} {allowed_hosts} {is_read_only}", stack)
-        is_published = (host, port) == (LOOPBACK, 0) and settings.published_ports
-        listener, own_token = _listen_again(
-            file, host, port, settings.published_ports if is_published else ()
-        )
+        listener, own_token = _listen_again(file, host, port, settings.published_ports)
         stack.enter_context(listener)
         name = "localhost" if host in _ANY_ADDRESS else f"[{host}]" if ":" in host else host
         chosen = settings.board_token.get_secret_value() if settings.board_token else ""

@@ -21,4 +21,4 @@ def container(
     convoy container down
     ```
     """
-    raise typer.Exit(run_in_container(command, load_settings().container_base, print_note))
+    raise typer.Exit(run_in_container(command, load_settings(), print_note))

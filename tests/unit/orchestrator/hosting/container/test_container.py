@@ -12,7 +12,8 @@ import pytest
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
 from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag
-from codeconvoy.orchestrator.hosting.container.plan import DATA, HOME, plan_container
+from codeconvoy.orchestrator.hosting.container.plan import DATA, plan_container
+from codeconvoy.orchestrator.hosting.container.user_files import HOME, UserFiles, find_user_files
 from codeconvoy.orchestrator.ui.board.address import listening
 from codeconvoy.schemas.errors import BadInput
 from tests.support.pages import ROOT
@@ -28,7 +29,10 @@ if command == "info":
 elif command == "image":
     sys.exit(not image.exists())
 elif command == "build":
-    print("STEP 1"), image.touch()
+    print("STEP 1"), sys.stdout.flush()
+    if (here / "gate").exists():
+        (here / "gate").read_text()
+    image.touch()
 elif command == "run":
     container.write_text(next(one for one in rest if one.startswith("--label")).split("=")[-1])
 elif command == "container":
@@ -40,6 +44,7 @@ elif command == "exec":
 """
 CONVOY = """#!/bin/sh
 trap 'echo cancelled; exit 130' TERM
+trap 'echo hung up; exit 129' HUP
 echo "$1|$2|$ANTHROPIC_API_KEY|$(git config --show-scope user.email)"
 [ "$1" = watch ] && while :; do sleep 0.1; done
 [ "$1" = down ] || exit 7
@@ -56,9 +61,9 @@ def machine(tmp_path):
     return tmp_path
 
 
-def start(machine, *arguments, **variables):
+def start(machine, *arguments, before=(), **variables):
     environment = {"PATH": f"{machine}:{os.environ['PATH']}", "HOME": str(machine)} | variables
-    argv = [sys.executable, "-m", "codeconvoy.orchestrator", "container", *arguments]
+    argv = [*before, sys.executable, "-m", "codeconvoy.orchestrator", "container", *arguments]
     pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     return subprocess.Popen(argv, cwd=machine / "my shop", env=environment, text=True, **pipes)
 
@@ -95,25 +100,99 @@ def test_a_signal_reaches_the_command(machine):
     assert (process.communicate(timeout=WAIT_SECONDS)[0], process.returncode) == ("cancelled\n", 130)
 
 
-def test_the_container_gets_accounts_but_not_the_paths_of_this_machine():
+def test_a_command_does_not_outlive_a_killed_launcher(machine):
+    process = start(machine, "watch")
+    assert process.stdout.readline().startswith("watch|")
+    process.kill()
+    assert process.communicate(timeout=WAIT_SECONDS)[0] == "cancelled\n"
+
+
+def test_nohup_keeps_a_closed_terminal_from_the_command(machine):
+    process = start(machine, "watch", before=["nohup"])
+    assert process.stdout.readline().startswith("watch|")
+    process.send_signal(signal.SIGHUP)
+    process.send_signal(signal.SIGTERM)
+    assert process.communicate(timeout=WAIT_SECONDS)[0] == "cancelled\n"
+    assert "kill -1 " not in (machine / "calls").read_text()
+
+
+def test_two_commands_at_once_build_and_start_once(machine):
+    os.mkfifo(machine / "gate")
+    first = start(machine, "jobs")
+    with (machine / "gate").open("w"):  # the build has begun, and lasts as long as this block
+        second = start(machine, "jobs")
+        assert "Waiting for another command" in second.stderr.readline()
+    for process in (first, second):
+        assert process.communicate(timeout=WAIT_SECONDS)[0].startswith("jobs|")
+    assert len(calls(machine, "build")) == len(calls(machine, "run")) == 1
+
+
+def test_paths_are_resolved_and_must_be_in_the_repository(machine):
+    (machine / "link").symlink_to("my shop")
+    for job in (machine / "job.yaml", machine / "my shop/job.yaml"):
+        job.touch()
+    for arguments in (("run", "../job.yaml"), ("plan", "--file", "../new"), ("up", f"--data={machine}/d")):
+        _, stderr, status = run(machine, *arguments)
+        assert status == 2 and "only your repository" in stderr
+    assert run(machine, "run", f"{machine}/link/job.yaml")[0].startswith(f"run|{machine}/my shop/job.yaml|")
+
+
+def test_a_user_who_signs_is_warned(machine):
+    (machine / ".gitconfig").write_text("[commit]\ngpgSign\n")
+    assert "not signed" in run(machine, "run", "Sort")[1]
+
+
+def test_the_container_gets_accounts_and_mirrors_but_not_the_paths_of_this_machine():
     passed = {"CORP_API_KEY": "k", "https_proxy": "p", "CONVOY_SANDBOX_VARIABLES": "DB, A=1", "DB": "d"}
-    passed |= {"CONVOY_ROLES": "/etc/roles.toml", "CLAUDE_CODE_USE_BEDROCK": "1"}
+    passed |= dict.fromkeys(("CORP_CUSTOM_HEADERS", "PIP_INDEX_URL", "npm_config_registry", "GOPRIVATE"), "x")
     own = {"HOME": "/Users/a", "PATH": "/opt/bin", "CONVOY_DATA": "/x", "CODEX_HOME": "/c", "JAVA_HOME": "/j"}
-    existing = {Path(one) for one in ("/Users/a/.claude", "/Users/a/.ssh", "/c", "/etc/roles.toml")}
-    plan = plan_container(
-        Path("/Users/a/tree"), Path("/Users/a/shop/.git"), passed | own, existing.__contains__
-    )
-    assert plan.variables == passed
+    tree, git = Path("/Users/a/tree"), {"author.name": "A", "core.hookspath": "/h"}
+    files = UserFiles({HOME / ".codex": tree / ".codex", tree / "roles.toml": tree / "roles.toml"})
+    plan = plan_container(tree, Path("/Users/a/shop/.git"), files, passed | own, git)
+    assert {key: value for key, value in plan.variables.items() if "GIT_CONFIG" not in key} == passed
+    assert "A" in plan.variables.values() and "/h" not in plan.variables.values()
     assert plan.mounts == [
         f"{plan.name}:{DATA}",
         "/Users/a/tree:/Users/a/tree",
         "/Users/a/shop/.git:/Users/a/shop/.git",
-        f"/Users/a/.claude:{HOME}/.claude:ro",
-        f"/c:{HOME}/.codex:ro",
-        "/etc/roles.toml:/etc/roles.toml:ro",
+        f"/Users/a/tree/.codex:{HOME}/.codex:ro",
     ]
     with pytest.raises(BadInput, match="colon"):
-        plan_container(Path("/a:ro"), Path("/a:ro/.git"), {}, existing.__contains__)
+        plan_container(Path("/a:ro"), Path("/a:ro/.git"), files, {}, {})
+
+
+def test_settings_behind_symlinks_and_variables_are_found(tmp_path):
+    home = tmp_path / "home"
+    for name in (
+        *("dotfiles/settings.json", "dotfiles/skill/SKILL.md", ".claude/debug/1", ".claude/skills/a"),
+        *(".ssh/id", "codex/config.toml", ".npmrc", "xdg/pip/pip.conf", "ignored", "real/.env", "real/roles"),
+    ):
+        (home / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / name).touch()
+    (home / ".claude/settings.json").symlink_to("../dotfiles/settings.json")
+    (home / ".claude/skills/b").symlink_to(home / "dotfiles/skill")
+    (home / ".claude/debug/latest").symlink_to(home / ".claude/debug/1")
+    (home / "link").symlink_to("real")
+    environment = {"HOME": home, "CODEX_HOME": home / "codex", "XDG_CONFIG_HOME": home / "xdg"}
+    environment["CONVOY_ROLES"] = home / "link/roles"
+    files = find_user_files(
+        Settings(sandbox_files=f"{home}/link/.env"),
+        {name: str(path) for name, path in environment.items()},
+        {"core.excludesfile": f"{home}/ignored"},
+    )
+    assert {target: source for target, source in files.sources.items() if source.is_relative_to(home)} == {
+        HOME / ".claude": home / ".claude",
+        HOME / "dotfiles/settings.json": home / "dotfiles/settings.json",
+        HOME / ".codex": home / "codex",
+        HOME / ".npmrc": home / ".npmrc",
+        HOME / ".config/pip/pip.conf": home / "xdg/pip/pip.conf",
+        HOME / ".config/git/ignore": home / "ignored",
+        **{home / name: home / name for name in ("dotfiles/skill", "real/.env", "real/roles")},
+    }
+    assert files.variables == {
+        "CONVOY_ROLES": f"{home}/real/roles",
+        "CONVOY_SANDBOX_FILES": f"{home}/real/.env",
+    }
 
 
 def test_the_image_has_this_version_with_java_and_valkey():
@@ -133,6 +212,8 @@ def test_a_board_takes_a_published_port(monkeypatch, tmp_path):
             for board, port in zip((first, second), ports, strict=True):
                 assert board.listener.getsockname() == ("127.0.0.2", port)
                 assert (board.link.origin, board.hosts) == (f"http://127.0.0.1:{port}", ("127.0.0.1",))
+        with pytest.raises(BadInput, match="Leave out"), listening(settings, port=8080):
+            pass
 
 
 def test_the_dev_container_has_the_same_options():

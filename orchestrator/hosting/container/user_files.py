@@ -1,0 +1,125 @@
+"""Finds the user's files that a fleet reads, and their places in the container.
+
+Most are optional, so nothing fails if one is left out: a gateway's key would go to the vendor, and a private
+package would be fetched from the public index.
+"""
+
+import os
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.workers.agents.coding.presets import presets
+from codeconvoy.workers.isolation.toolchains.shared_files import split_entry
+from codeconvoy.workers.isolation.toolchains.toolchains import CERTIFICATE_VARIABLES
+
+HOME = Path("/home/.convoy")
+
+_IN_HOME = (
+    *(".claude", ".codex", ".gemini", ".agents/skills", ".config/opencode", ".aws", ".config/gcloud"),
+    *(".pip/pip.conf", ".config/pip/pip.conf", ".config/uv/uv.toml", ".npmrc", ".config/go/env", ".netrc"),
+    *(".cargo/config.toml", ".cargo/credentials.toml", ".m2/settings.xml", ".config/git/ignore"),
+    ".config/git/attributes",
+)
+_MOVED_BY = {
+    ".claude": "CLAUDE_CONFIG_DIR",
+    ".codex": "CODEX_HOME",
+    ".config/gcloud": "CLOUDSDK_CONFIG",
+    ".config": "XDG_CONFIG_HOME",
+    ".cargo": "CARGO_HOME",
+}
+_NAMED_IN_GIT = {".config/git/ignore": "core.excludesfile", ".config/git/attributes": "core.attributesfile"}
+_OF_SYSTEM = ("/etc/claude-code", "/etc/codex", "/etc/pip.conf", "/etc/uv/uv.toml", "/etc/npmrc")
+_NAMING_FILES = (
+    *CERTIFICATE_VARIABLES,
+    *("CONVOY_ROLES", "CODEX_CA_CERTIFICATE", "CLAUDE_CODE_CLIENT_CERT", "CLAUDE_CODE_CLIENT_KEY"),
+    *("AWS_CA_BUNDLE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"),
+    *("GOOGLE_APPLICATION_CREDENTIALS", "PIP_CONFIG_FILE", "UV_CONFIG_FILE", "GOENV", "NETRC"),
+    *("NPM_CONFIG_USERCONFIG", "npm_config_userconfig"),
+)
+_LINK_DEPTH = 3
+"""As deep as `skills/NAME/SKILL.md`."""
+
+
+@dataclass(slots=True)
+class UserFiles:
+    """The files and folders that the container gets to read."""
+
+    sources: dict[Path, Path] = field(default_factory=dict)
+    """By their path in the container. They have no symlinks: an engine on a Mac resolves those in its VM."""
+    variables: dict[str, str] = field(default_factory=dict)
+    """The variables that name some of them, with the paths that they have in the container."""
+
+
+def find_user_files(settings: Settings, environment: Mapping[str, str], git: Mapping[str, str]) -> UserFiles:
+    """Return the files that the settings, the variables and git's configuration lead to."""
+    found = UserFiles()
+    for target, source in _settings_files(environment, git):
+        if target not in found.sources and os.path.exists(source):
+            found.sources[target] = _real(source)
+            found.sources |= _linked_files(_real(source), target)
+
+    def show(path: str) -> str:
+        real = _real(path)
+        if os.path.exists(real):  # else the command reports it
+            found.sources[real] = real
+        return str(real)
+
+    found.variables = {name: show(path) for name in _NAMING_FILES if (path := environment.get(name))}
+    shared = []
+    for name, given in map(split_entry, settings.sandbox_files):
+        # The file may be a symlink that leads out of the repository; its own place decides who gets it.
+        place = _real(Path(given).parent) / Path(given).name
+        if os.path.exists(place):
+            found.sources[place] = _real(place)
+            if place.is_symlink():
+                found.sources[_destination(place, place)] = _real(place)
+        shared.append(f"{name}={place}" if name else str(place))
+    found.sources |= {Path(one): _real(one) for one in settings.sandbox_paths if os.path.exists(one)}
+    lists = {"CONVOY_SANDBOX_FILES": shared, "CONVOY_SANDBOX_PATHS": list(settings.sandbox_paths)}
+    found.variables |= {name: ":".join(entries) for name, entries in lists.items() if entries}
+    return found
+
+
+def _real(path: str | Path) -> Path:
+    return Path(os.path.realpath(path))
+
+
+def _settings_files(environment: Mapping[str, str], git: Mapping[str, str]) -> Iterator[tuple[Path, Path]]:
+    """Yield places in the container, each with a file that may belong there. The first that exists counts."""
+    home = Path(environment.get("HOME") or "/nonexistent")
+    for name in _IN_HOME:
+        if chosen := git.get(_NAMED_IN_GIT.get(name, "")):
+            yield HOME / name, Path(os.path.expanduser(chosen))
+            continue
+        moved = (
+            Path(environment[variable], Path(name).relative_to(folder))
+            for folder, variable in _MOVED_BY.items()
+            if environment.get(variable) and Path(name).is_relative_to(folder)
+        )
+        yield HOME / name, next(moved, home / name)
+    for name in ("pip/pip.conf", "go/env"):
+        yield HOME / ".config" / name, home / "Library/Application Support" / name
+    yield from ((Path(path), Path(path)) for path in _OF_SYSTEM)
+    yield Path("/etc/claude-code"), Path("/Library/Application Support/ClaudeCode")
+
+
+def _linked_files(folder: Path, target: Path) -> dict[Path, Path]:
+    """Return what the symlinks of a folder lead to. Dotfile managers make them, and they would dangle.
+
+    Only the folder's own entries and the agents' instructions count: the rest is history, which changes.
+    """
+    personal = (preset.personal for preset in presets().values() if preset.personal)
+    folders = {"managed-settings.d", *(glob for one in personal for glob in one.paths)}
+    globs = ["*", *(f"{name}{'/*' * depth}" for name in sorted(folders) for depth in range(1, _LINK_DEPTH))]
+    found: dict[Path, Path] = {}
+    for path in (path for glob in globs for path in sorted(folder.glob(glob))):
+        if path.is_symlink() and os.path.exists(path) and _real(path.parent) == path.parent:
+            found[_destination(path, target / path.relative_to(folder))] = _real(path)
+    return {place: source for place, source in found.items() if not place.is_relative_to(target)}
+
+
+def _destination(link: Path, place: Path) -> Path:
+    """Return the path to which a symlink leads when it is at this place."""
+    return Path(os.path.normpath(place.parent / link.readlink()))

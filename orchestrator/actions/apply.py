@@ -76,11 +76,11 @@ def find_apply_target(found: JobChanges, cache: Path) -> ApplyTarget | None:
     try:
         target = _open_target(found.workspace.base, None, cache)
         commit, _ = result_commit(found, open_base(found.workspace.base, cache))
-    except (BadInput, Unavailable):  # `convoy apply` reports the cause
+        if not target.branch or commit not in target.repo:
+            return None
+        return ApplyTarget(target.root, target.branch, _lacking(target.repo, target.head, commit)[2])
+    except (BadInput, Unavailable, pygit2.NotFoundError):  # `convoy apply` reports the cause
         return None
-    if not target.branch or commit not in target.repo:
-        return None
-    return ApplyTarget(target.root, target.branch, _lacking(target.repo, target.head, commit)[2])
 
 
 async def apply(
@@ -106,7 +106,11 @@ async def apply(
         short = found.latest.job_id[:SHORT_ID]
         raise BadInput("job", f"{short} has changed nothing", f"See how it has ended: convoy watch {short}")
     diff, base = await diff_of(fleet, found, with_binary=False), found.workspace.base
-    return await asyncio.to_thread(_apply, found, diff, base, directory, fleet.cache, squash)
+    try:
+        return await asyncio.to_thread(_apply, found, diff, base, directory, fleet.cache, squash)
+    except pygit2.NotFoundError as error:
+        reason = "it lacks a part of its history, as a partial clone does"
+        raise BadInput("repository", reason, f"Use a full clone, or merge {base.branch} with git") from error
 
 
 def _apply(
@@ -131,7 +135,7 @@ def _apply(
         raise BadInput("job", f"{short} was undone", "Nothing of it is left to apply")
     if is_applied:
         return result(ApplyOutcome.ALREADY_APPLIED, f"Job {short} was applied to {onto} before", *notes)
-    notes = (*notes, *_other_jobs(new, found))
+    notes = (*notes, *_other_jobs(new, found), *_commits_of_people(new))
     title = trailers.one_line(job_title(found.jobs[0]), trailers.MAX_SUBJECT)
     if squash:
         conflicts = target.squash(commit, _squash_message(title, commit, new), since)
@@ -200,6 +204,16 @@ def _other_jobs(commits: Sequence[pygit2.Commit], found: JobChanges) -> tuple[st
         return ()
     jobs = f"job{'s' * (len(others) > 1)} {first_names(others, NAMED)}"
     return (f"The result builds on changes of {jobs}, which come with it",)
+
+
+def _commits_of_people(commits: Sequence[pygit2.Commit]) -> tuple[str, ...]:
+    """Name the commits that no agent has made, such as those of the branch on which the job began."""
+    texts = (trailers.text_of(one) for one in reversed(commits) if len(one.parent_ids) == 1)
+    subjects = [f"“{first_line(text)}”" for text in texts if trailers.parse(text) is None]
+    if not subjects:
+        return ()
+    named = first_names(subjects, NAMED)
+    return (f"The result also holds {counted(len(subjects), 'other commit')}: {named}",)
 
 
 def _squash_message(title: str, commit: str, commits: Sequence[pygit2.Commit]) -> str:

@@ -1,6 +1,7 @@
 """Merges a commit into the user's working tree with the `git` command, without touching uncommitted work.
 
-git itself overwrites ignored files, and would commit staged ones with a squash, so both are checked first.
+git itself overwrites ignored files, resets those marked `assume-unchanged` when it refuses a merge, and would
+commit staged ones with a squash. So all of them are checked first.
 The user's filters, merge drivers and signing apply. Hooks don't run, since an agent may have edited them.
 """
 
@@ -17,6 +18,7 @@ from codeconvoy.workers.git.source import FETCH, open_source
 from codeconvoy.workers.git.trees import changed_files, files_of
 
 _NAMED = 10
+_STAGED = "The changes are staged: run `git commit`, or drop them with `git reset --merge`"
 _IN_PROGRESS = {
     "rebase-merge": "rebase",
     "rebase-apply": "rebase",
@@ -55,7 +57,12 @@ class MergeTarget:
     def merge(self, commit: str, message: str) -> list[str]:
         """Merge a commit, by a fast-forward if git's settings allow one. Return the files that conflict."""
         self._check_untouched(commit, None)
-        return self._combine("merge", "--no-squash", "--commit", "--no-autostash", "-m", message, commit)
+        try:
+            return self._combine("merge", "--no-squash", "--commit", "--no-autostash", "-m", message, commit)
+        except BadInput as bad:
+            is_staged = (self._git_directory / "MERGE_HEAD").exists()  # as when the commit can't be signed
+            remedy = _STAGED if is_staged else "See `git status`, or try --squash"
+            raise BadInput(bad.field, bad.reason, remedy) from bad
 
     def squash(self, commit: str, message: str, since: str | None) -> list[str]:
         """Commit the changes of a commit and its ancestors as one. Return the files that conflict.
@@ -75,8 +82,7 @@ class MergeTarget:
         (self._git_directory / "MERGE_MSG").unlink(missing_ok=True)
         (file := self._git_directory / "SQUASH_MSG").write_text(message, encoding="utf-8")
         if not conflicts:
-            remedy = "The changes are staged: run `git commit`, or drop them with `git reset --merge`"
-            self._git("commit", "--quiet", "--allow-empty", "-F", str(file), remedy=remedy)
+            self._git("commit", "--quiet", "--allow-empty", "-F", str(file), remedy=_STAGED)
         return conflicts
 
     def current_commit(self) -> str:
@@ -102,12 +108,21 @@ class MergeTarget:
         touched = self._touched_paths(commit, base)
         staged = [line[3:] for line in status if line[0] != " "]
         edited = [line[3:] for line in status if line[3:] in touched]
-        if paths := sorted({*edited, *self._untracked_in_the_way(touched)}):
+        if paths := sorted({*edited, *self._hidden_edits(touched), *self._untracked_in_the_way(touched)}):
             reason = f"uncommitted work would be overwritten: {first_names(paths, _NAMED)}"
             raise BadInput("repository", reason, "Commit, stash or move these files first")
         if staged:
             reason = f"changes are staged: {first_names(staged, _NAMED)}"
             raise BadInput("repository", reason, "Commit, stash or unstage them first")
+
+    def _hidden_edits(self, paths: Collection[str]) -> Iterator[str]:
+        """Yield the paths whose edits `assume-unchanged` or `skip-worktree` hides from the status."""
+        for line in self._list("ls-files", "-v"):
+            tag, path = line[0], line[2:]
+            if tag != "H" and path in paths and (self.root / path).is_file():
+                content = self._git("hash-object", "--", path)
+                if content != self._git("rev-parse", f":0:{path}"):
+                    yield path
 
     def _touched_paths(self, commit: str, base: str | None) -> set[str]:
         """Return the paths that a merge writes or removes, also under the names that `HEAD` has for them."""
@@ -150,5 +165,5 @@ class MergeTarget:
             return git(None, arguments, directory=self.root)
         except GitFailed as failed:
             raise BadInput(
-                "repository", f"`git {arguments[0]}` has failed: {failed.reason}", remedy
+                "repository", f"`git {arguments[0]}` has failed: {failed.reason.rstrip('.')}", remedy
             ) from failed

@@ -85,6 +85,48 @@ def test_uncommitted_work_is_never_touched(jobs, squash, written, mine, is_stage
     assert (git(repo, "rev-parse", "HEAD"), git(repo, "status", "--porcelain", "--ignored")) == (head, before)
 
 
+@BOTH_WAYS
+@pytest.mark.parametrize("flag", ["--assume-unchanged", "--skip-worktree"])
+def test_an_edit_that_git_status_hides_is_not_touched(jobs, squash, flag):
+    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    commit(repo, {"other.txt": b"so that it is no fast-forward\n"})
+    git(repo, "update-index", flag, "a.txt")
+    (repo / "a.txt").write_text("precious\n")
+    with pytest.raises(BadInput, match=r"overwritten: a\.txt"):
+        applied(jobs, job, squash=squash)
+    assert (repo / "a.txt").read_text() == "precious\n"
+
+
+@BOTH_WAYS
+def test_a_commit_that_cannot_be_signed_is_left_to_the_user(jobs, squash):
+    repo, job = jobs.repo, run(jobs, "a.txt", "1\n")
+    commit(repo, {"other.txt": b"so that it is no fast-forward\n"})
+    git(repo, "config", "commit.gpgSign", "true")
+    git(repo, "config", "gpg.program", "false")
+    with pytest.raises(BadInput, match="staged: run `git commit`"):
+        applied(jobs, job, squash=squash)
+    git(repo, "commit", "--no-edit", "--no-gpg-sign")
+    assert applied(jobs, job).outcome is ApplyOutcome.ALREADY_APPLIED
+
+
+def test_commits_of_the_branch_on_which_the_job_began_are_named(jobs):
+    git(jobs.repo, "switch", "-c", "feature")
+    commit(jobs.repo, {"draft.txt": b"x"}, "Work in progress")
+    job = run(jobs, "a.txt", "1\n")
+    git(jobs.repo, "switch", "main")
+    (note,) = applied(jobs, job, squash=True).notes
+    assert note.endswith("1 other commit: “Work in progress”")
+
+
+def test_a_partial_clone_that_lacks_the_base_is_refused(jobs, tmp_path):
+    job = run(jobs, "a.txt", "1\n")
+    commit(jobs.repo, {"a.txt": b"uno\n"})
+    git(jobs.repo, "config", "uploadpack.allowFilter", "true")
+    git(tmp_path, "clone", "--filter=blob:none", jobs.repo.as_uri(), "clone")
+    with pytest.raises(BadInput, match="partial clone"):
+        applied(jobs, job, tmp_path / "clone")
+
+
 def test_an_ignored_file_in_a_renamed_folder_is_not_touched(jobs):
     repo, job = jobs.repo, run(jobs, "src/new.log", "agent\n")
     git(repo, "mv", "src", "lib")
@@ -168,7 +210,7 @@ def test_a_branch_that_a_person_has_changed(jobs, what):
         git(repo, "switch", "main")
         mine = {"mine.txt": "mine\n"}
     assert diff(jobs, job).files == ("a.txt",)
-    assert len(applied(jobs, job).notes) == (what != "extended")
+    assert len(applied(jobs, job).notes) == 1 + (what == "reworded")
     assert texts_of(repo, "main") == {**FILES, "a.txt": "1\n", **mine}
 
 

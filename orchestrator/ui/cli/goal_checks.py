@@ -6,28 +6,35 @@ import shlex
 from collections.abc import Sequence
 
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
 from codeconvoy.schemas.errors import BadInput
 
 _WORD = re.compile(r"(?:[^\W\d_](?<![\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u2e80-\ua4cf])|['’])+[,:]?")
 """A word of a language that separates words by spaces. Chinese, Japanese and Thai, among others, don't."""
+_CURLY_QUOTES = "“”„‘’«»"
+_MISTYPED_OPTION = re.compile(r"[\u2010-\u2015\u2212]+-?[a-z][\w=.-]*")
+"""A word processor or a chat has made another dash of its hyphens."""
+_NUMBER = re.compile(r"\$?\d+(?:\.\d+)?")
+_YAML = (".yaml", ".yml")
 _MAX_QUOTED_CHARS = 200
 
 
 def check_quotes(arguments: Sequence[str]) -> None:
     """Refuse the words of a goal whose quotes were forgotten.
 
-    Names such as `PROJ-12 PROJ-13` are several goals, and so is a single word among quoted goals.
+    Names such as `PROJ-12 PROJ-13` are several goals, and so is a capitalised word among quoted goals.
 
     Raises:
         BadInput: the arguments look like the parts of one sentence.
     """
     if len(arguments) < 2 or is_job_file(arguments[0]):
         return
-    bare = [argument for argument in arguments if len(argument.split()) == 1]
+    _check_options(arguments)
+    bare = [argument.strip(_CURLY_QUOTES) for argument in arguments if len(argument.split()) == 1]
     has_words = len(bare) > 1 and any(map(_WORD.fullmatch, bare))
     starts_sentence = _WORD.fullmatch(arguments[0]) and arguments[0].istitle() and arguments[1][:1].islower()
     if has_words or starts_sentence:
-        goal = " ".join(arguments)
+        goal = " ".join(arguments).strip(_CURLY_QUOTES)
         quoted = f'"{goal}"' if re.fullmatch(r"[^\"$`\\!]*", goal) else shlex.quote(goal)
         example = f": {quoted}" if len(quoted) <= _MAX_QUOTED_CHARS else ""
         raise BadInput(
@@ -35,13 +42,30 @@ def check_quotes(arguments: Sequence[str]) -> None:
             f"without quotes, these are {counted(len(arguments), 'goal')}, each with an agent of its own",
             f"Put each goal in quotes{example}. End a goal of one word with a full stop",
         )
+    _check_strays(bare, has_sentences=len(bare) < len(arguments))
+
+
+def _check_options(arguments: Sequence[str]) -> None:
+    if option := next(filter(_MISTYPED_OPTION.fullmatch, arguments), None):
+        raise BadInput("GOAL", f"{option!r} begins with a dash that is no hyphen", "Type the option again")
+
+
+def _check_strays(bare: Sequence[str], *, has_sentences: bool) -> None:
+    """Refuse the rest of a value, as in `--check make test`, and the files that a shell made of a glob."""
+    for word in bare if has_sentences else ():
+        if (_WORD.fullmatch(word) and word.islower()) or os.path.exists(word):
+            raise BadInput(
+                "GOAL",
+                f"{word!r} would be a goal, with an agent of its own",
+                "Put each goal and each option's value in quotes. End a goal of one word with a full stop",
+            )
 
 
 def check_goals(goals: Sequence[str]) -> None:
     """Refuse goals that no agent could understand.
 
     Raises:
-        BadInput: one is empty, is a job file, or asks for help with the command.
+        BadInput: one is empty, or is a job file, a number or the name of a command.
     """
     for goal in goals:
         if not goal.strip():
@@ -49,10 +73,17 @@ def check_goals(goals: Sequence[str]) -> None:
         if is_job_file(goal):
             remedy = "Leave out --agent: the job file names the roles"
             raise BadInput("GOAL", f"{goal!r} is a file, not a goal", remedy)
+        if goal.endswith(_YAML) and len(goal.split()) == 1:
+            raise BadInput("JOB.yaml", f"there is no file {goal!r}", "Check the path, and leave out --agent")
+        if _NUMBER.fullmatch(goal):
+            remedy = "Put its option before it, as in --issue 12 --issue 15"
+            raise BadInput("GOAL", f"{goal!r} is a number, not a goal", remedy)
         if goal == "help":
             raise BadInput("GOAL", "'help' is no goal", "See `convoy help run`")
+        if goal in EVERYDAY:
+            raise BadInput("GOAL", f"{goal!r} is a command, not a goal", f"Leave out `run`: convoy {goal}")
 
 
 def is_job_file(argument: str) -> bool:
     """Return whether an argument is the path of a YAML file."""
-    return argument.endswith((".yaml", ".yml")) and os.path.exists(argument)
+    return argument.endswith(_YAML) and os.path.exists(argument)

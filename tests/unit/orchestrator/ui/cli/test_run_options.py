@@ -139,6 +139,24 @@ def test_several_goals_stay_several(repo, line):
     assert [task.goal for task in job(repo, *goals, agent=["codex"]).tasks] == goals
 
 
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("test 'Add paging'", "'test' would be a goal"),  # after --check make
+        ("'Add paging' please", "'please' would be a goal"),
+        ("'Add types to' web/src/a.js convoy.toml", "'web/src/a.js' would be a goal"),
+        ("“Add paging”", "without quotes"),
+        ("—budget 5 'Add paging'", "no hyphen"),
+        ("15", "is a number"),  # after --issue 12
+        ("jbo.yaml", "there is no file"),
+        ("status", "is a command"),
+    ],
+)
+def test_what_was_not_meant_as_a_goal_starts_no_agent(repo, line, reason):
+    with pytest.raises(BadInput, match=reason):
+        job(repo, *shlex.split(line), agent=["codex"])
+
+
 def test_options_override_a_job_file(repo):
     fields = "check: make\ncheck_report: a.xml\nprepare: pip\nbudget: {usd: 1, tokens: 9}"
     (repo / "job.yaml").write_text(f"repository: .\ngoal: g\nfiles: ['*']\n{fields}")

@@ -23,7 +23,8 @@ SETTLE_SECONDS = 5.0
 ID_LENGTH = 36
 """The length of a whole job id."""
 JOB_ID_REMEDY = "Give its id, or its first characters: `convoy jobs` lists them"
-_START_OF_ID = re.compile(r"[0-9a-f][0-9a-f-]*")
+_START_OF_ID = re.compile(r"[0-9a-f]{4}[0-9a-f-]*")
+"""A shorter text is more likely an answer, such as `2` or `b`."""
 _SEE_JOBS = "`convoy jobs` lists them, `convoy submit` makes one"
 
 

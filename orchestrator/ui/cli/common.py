@@ -17,6 +17,7 @@ import typer
 from redis.exceptions import RedisError
 from rich.cells import cell_len
 from rich.console import Console
+from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -81,6 +82,15 @@ def print_json(value: Any) -> None:
     """Print a value as one line of JSON, and flush it: a reader may be waiting."""
     sys.stdout.buffer.write(msgspec.json.encode(value) + b"\n")
     sys.stdout.buffer.flush()
+
+
+def print_content(content: bytes, for_terminal: Callable[[bytes], Text]) -> None:
+    """Write what agents have made: byte for byte to a pipe, and escaped by `for_terminal` to a terminal."""
+    if sys.stdout.isatty():
+        stdout().print(for_terminal(content), soft_wrap=True, end="")
+    else:
+        sys.stdout.buffer.write(content)
+        sys.stdout.buffer.flush()
 
 
 def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]:

@@ -14,12 +14,14 @@ from codeconvoy.orchestrator.ui.cli.arguments import AtOption, WorkspaceOption
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    print_content,
     print_json,
     stdout,
     text_json,
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.file_events import describe
+from codeconvoy.orchestrator.ui.cli.terminal.patches import escaped
 from codeconvoy.orchestrator.views.history.history import (
     change_at,
     events_of,
@@ -64,12 +66,14 @@ def state(
     if found.content is None and raw:
         reason = f"{found.path} was deleted by change {found.change}"
         raise BadInput("FILE", reason, "See it before that: --at CHANGE")
-    if not raw:
+    if raw:
+        sys.stdout.buffer.write(found.content or b"")
+        sys.stdout.buffer.flush()
+    else:
         size = "deleted" if found.content is None else f"{len(found.content)} bytes"
         since = f"since change {found.change}" if found.change else "as in the base commit"
         stdout().print(plain(f"{found.path} in {where}: {size}, {since}\n"))
-    sys.stdout.buffer.write(found.content or b"")
-    sys.stdout.buffer.flush()
+        print_content(found.content or b"", escaped)
 
 
 def state_json(file: SeenFile) -> dict[str, Any]:

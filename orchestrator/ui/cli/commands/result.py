@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import JobId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    print_content,
     print_json,
     print_note,
     stdout,
@@ -44,11 +45,7 @@ def show_diff(job: JobId = None, output: OutputOption = Output.TEXT) -> None:
         about = {"job_id": diff.job.job_id, "files": diff.files, "is_undone": diff.is_undone}
         print_json({**about, **text_json("diff", diff.patch), "notes": diff.notes})
         return
-    if is_for_reader:
-        stdout().print(coloured(diff.patch), soft_wrap=True, end="")
-    else:
-        sys.stdout.buffer.write(diff.patch)
-        sys.stdout.buffer.flush()
+    print_content(diff.patch, coloured)
     if not diff.files and not diff.is_undone:
         print_note(f"Job {diff.job.job_id[:SHORT_ID]} has changed nothing")
     for note in diff.notes:

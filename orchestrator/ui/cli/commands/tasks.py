@@ -1,6 +1,5 @@
 """`convoy tasks` and `convoy task show`: tasks and their model calls."""
 
-import sys
 from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
@@ -11,12 +10,13 @@ import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.settings import load_settings
-from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
 from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, TaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
+    print_content,
     print_json,
     print_note,
     print_table,
@@ -27,6 +27,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
 )
 from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_lines
 from codeconvoy.orchestrator.ui.cli.terminal.model_calls import turn_json, turn_lines
+from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines, task_lines, unique_length
 from codeconvoy.orchestrator.views.as_json import task_json
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, follow_transcript, turns_of
@@ -194,8 +195,7 @@ def _show_diff(task: str | None, output: Output) -> None:
     if output is Output.JSON:
         print_json({"task_id": state.task.task_id, **text_json("diff", patch.diff), "missing": patch.missing})
     else:
-        sys.stdout.buffer.write(patch.diff)
-        sys.stdout.buffer.flush()
+        print_content(patch.diff, coloured)
         for path, reason in patch.missing.items():
             stderr().print(plain(f"Note: the patch lacks {path!r}: {reason}"))
 
@@ -211,11 +211,11 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
     """
     from codeconvoy.orchestrator.actions.rescue import Rescued, rescue  # `convoy tasks` needs no merger
 
-    async def work(fleet: Fleet) -> Rescued:
+    async def work(fleet: Fleet) -> tuple[str, Rescued]:
         _, state = await find_task(fleet.jobs(), task, UNFINISHED)
-        return await rescue(fleet, state)
+        return state.task.task_id[:SHORT_ID], await rescue(fleet, state)
 
-    done = with_fleet(work, writes=True)
+    short, done = with_fleet(work, writes=True)
     answer, has_landed = done.answer, done.answer.kind is AnswerKind.LANDED
     if output is Output.JSON:
         values = {"answer": answer.kind, "change": answer.change, "reason": answer.reason}
@@ -239,7 +239,7 @@ def rescue_draft(task: TaskId = None, output: OutputOption = Output.TEXT) -> Non
         stdout().print(plain(f"{answer.kind}: {answer.reason}"), soft_wrap=True)
         if answer.check_output:
             stdout().print(plain(answer.check_output), soft_wrap=True)
-            stdout().print(plain(f"Get the draft as a patch: convoy task show {task} --diff"))
+            stdout().print(plain(f"Get the draft as a patch: convoy task show {task or short} --diff"))
         elif answer.kind is AnswerKind.SENT_BACK:
             stdout().print(f"Resolve it: convoy conflicts resolve {done.task_id} --take theirs")
     raise typer.Exit(0 if has_landed else 1)

@@ -1,4 +1,4 @@
-"""Formats patches for a terminal."""
+"""Formats patches and files for a terminal."""
 
 from rich.text import Text
 
@@ -7,10 +7,15 @@ from codeconvoy.orchestrator.fleet.wording import plain
 _HUNK_STYLES = {"+": "green", "-": "red", "@": "cyan"}
 
 
+def escaped(content: bytes) -> Text:
+    """Return a file's content with its control characters escaped."""
+    return Text(plain(content.decode(errors="replace").replace("\r\n", "\n")))
+
+
 def coloured(patch: bytes) -> Text:
     """Colour a patch as git does, with its control characters escaped."""
     text, is_header = Text(), True
-    for line in plain(patch.decode(errors="replace").replace("\r\n", "\n")).splitlines(keepends=True):
+    for line in escaped(patch).plain.splitlines(keepends=True):
         is_header = line.startswith("diff --git ") or (is_header and not line.startswith("@@"))
         text.append(line, "bold" if is_header else _HUNK_STYLES.get(line[0], ""))
     return text

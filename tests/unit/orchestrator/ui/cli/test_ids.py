@@ -152,7 +152,7 @@ def test_a_message_without_an_id_goes_to_the_latest_job_unless_it_is_an_id() -> 
     two.answer(asking, result=Asked(question="Which?"))
     assert recipient(one, "Keep the name") == one.waiting()[0].task_id
     assert recipient(two, "Keep the name") == two.state.job_id
-    assert recipient(two, "yes", is_answer=True) == asking.task_id
+    assert {recipient(two, answer, is_answer=True) for answer in ("yes", "2", "b")} == {asking.task_id}
     for forgotten in (asking.task_id[:6], "paging"):
         with pytest.raises(BadInput, match="looks like an id"):
             recipient(two, forgotten)

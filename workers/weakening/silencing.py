@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
 
@@ -38,6 +38,8 @@ _DIRECTIVES = [
 _ALL = "*"
 _PROSE = (".md", ".rst", ".txt", ".adoc")
 _SCRIPTS = (".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".mts", ".cts")
+_HIDDEN = (".", "_")
+"""Searches and Go skip the files whose names begin so."""
 _MAX_LINE_CHARS = 2_000
 
 Suppression = tuple[str, str]
@@ -76,14 +78,20 @@ def silenced_tests(diff: TestDiff, goal: str) -> list[CheckFinding]:
 
 def _deleted_files(files: Sequence[EditedFile]) -> Iterator[str]:
     """A file that gets another name in its folder, in the same language, stays in the finder's sight."""
-    created = Counter(_folder_and_language(file.path) for file in files if file.before is None and file.after)
+    created = defaultdict[tuple[str, str], set[str]](set)
+    for file in files:
+        if file.before is None and not posixpath.basename(file.path).startswith(_HIDDEN):
+            created[_folder_and_language(file.path)].update(_words(file.after))
     for file in files:
         if (file.before or b"").strip() and not (file.after or b"").strip():
-            place = _folder_and_language(file.path)
-            if file.after is None and created[place]:
-                created[place] -= 1
-            else:
+            words, kept = _words(file.before), created[_folder_and_language(file.path)]
+            if file.after is not None or 2 * len(words & kept) <= len(words):
                 yield file.path
+
+
+def _words(content: bytes | None) -> set[str]:
+    """A port or a new format changes most lines of a file, but few of its words."""
+    return set(re.findall(r"\w+", (content or b"").decode(errors="replace")))
 
 
 def _folder_and_language(path: str) -> tuple[str, str]:

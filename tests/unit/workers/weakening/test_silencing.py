@@ -102,3 +102,10 @@ def test_skipping_a_test_silences_a_finder_only_if_the_task_was_to_repair_it():
     (found,) = silenced_tests(diff, "Fix these:\n- test_x.py: test_a: assert 0")
     assert (found.silences, found.name) == (True, "test_x.py::test_a (skipped)")
     assert silenced_tests(diff, "Fix these:\n- test_x.py:1: E501 Line too long") == []
+
+
+@pytest.mark.parametrize(("path", "text"), [("src/b.go", "package b"), ("src/_a.go", "package a; func f")])
+def test_a_new_file_excuses_a_deleted_one_only_if_the_finder_sees_its_code_there(path, text):
+    assert found("lint", ("src/a.go", "package a; func f", None), (path, None, text)) == [
+        "file deleted: src/a.go"
+    ]

@@ -741,6 +741,8 @@ components:
             follow_up: ''
             answers: []
             rules: []
+            finder: ''
+            silenced: 0
         directory:
           description: 'The folder of the repository in which coding agents, `prepare` and the check start; empty:
             the top.'
@@ -1057,6 +1059,14 @@ components:
           items:
             type: string
           default: []
+        finder:
+          description: The finder of the campaign from which the tasks come. Its rules still bind their changes.
+          type: string
+          default: ''
+        silenced:
+          description: The number of places in which the earlier jobs of a campaign have silenced its finder.
+          type: integer
+          default: 0
       required: []
       additionalProperties: false
     RetryCommand:

@@ -201,6 +201,10 @@ class Retry(_Spec, frozen=True, kw_only=True):
     answers: tuple[CarriedAnswer, ...] = ()
     rules: tuple[str, ...] = ()
     """The rules that users have given to all agents of the earlier job."""
+    finder: str = ""
+    """The finder of the campaign from which the tasks come. Its rules still bind their changes."""
+    silenced: int = 0
+    """The number of places in which the earlier jobs of a campaign have silenced its finder."""
 
 
 class IssueLink(_Spec, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
+from codeconvoy.schemas.findings import count_silenced
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.earlier_votes import with_veto
 from codeconvoy.schemas.job.follow_up import with_free_choice, with_tasks
@@ -37,10 +38,11 @@ class Leftovers:
         job, spec = self.job, self.spec
         if spec.until:  # its finder lists what is left
             pilot = 0 if job.campaign.pilot in (Pilot.WAITING, Pilot.APPROVED) else spec.pilot
-            return with_free_choice(
-                job,
-                replace(spec, pilot=pilot, retry=replace(spec.retry, job=job.job_id, rules=job.rule_texts)),
+            silenced = count_silenced(one for state in job.tasks.values() for one in state.weakened)
+            retry = replace(
+                spec.retry, job=job.job_id, rules=job.rule_texts, silenced=spec.retry.silenced + silenced
             )
+            return with_free_choice(job, replace(spec, pilot=pilot, retry=retry))
         units = sorted(job.units.values(), key=lambda unit: unit.number)
         if not any(unit.authors or unit.tester for unit in units):  # it has not begun any task
             return with_free_choice(

@@ -22,7 +22,8 @@ def as_campaign(spec: JobSpec, until: str, agents: tuple[str, ...]) -> JobSpec:
 def campaign_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
     """Yield the fields of a job that don't fit a campaign, or that need one."""
     if not spec.until:
-        for field in filter(lambda name: getattr(spec, name), ("pilot", "forbid_silencing")):
+        fields = ("pilot",) if spec.retry.finder else ("pilot", "forbid_silencing")
+        for field in filter(lambda name: getattr(spec, name), fields):
             yield BadInput(field, "the job is no campaign", f"Set until, or leave out {field}")
         return
     if not spec.until.strip():

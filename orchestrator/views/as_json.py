@@ -70,7 +70,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "weakened": [
             {"task_id": state.task.task_id, "kind": one.kind, "name": one.name, "reason": one.reason}
             for state in view.weakening_tasks
-            for one in state.weakened_tests
+            for one in view.weakened_by(state)
         ],
         "campaign": _campaign_json(view.campaign),
         "facts": job.facts,

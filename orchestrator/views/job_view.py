@@ -22,6 +22,7 @@ from codeconvoy.orchestrator.views.waiting import (
     troubles_of,
 )
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.findings import CheckFinding
 from codeconvoy.schemas.job.cost import job_cost
 from codeconvoy.schemas.job.reverts import files_taken_back
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
@@ -165,9 +166,13 @@ class JobView:
         return [
             state
             for task_id, state in sorted(self.job.tasks.items(), key=lambda item: item[1].number)
-            if state.weakened_tests
+            if self.weakened_by(state)
             and not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
         ]
+
+    def weakened_by(self, state: TaskState) -> tuple[CheckFinding, ...]:
+        """Return a task's findings, except those that the view of a campaign names apart."""
+        return state.weakened_tests if self.job.spec and self.job.spec.until else state.weakened
 
     @property
     def warnings(self) -> list[str]:

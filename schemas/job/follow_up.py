@@ -83,10 +83,9 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
         planner="",
         until="",
         pilot=0,
-        forbid_silencing=False,
         plans_goals=False,
         tasks=tuple(tasks),
-        retry=retry,
+        retry=replace(retry, finder=spec.until or spec.retry.finder),
         human=human,
     )
 

@@ -24,7 +24,7 @@ def wants_gate(spec: JobSpec) -> bool:
 def gate_settings(step: Step) -> GateSettings | None:
     """Return the gate that a job asks for, if any."""
     spec = step.spec
-    if not (step.job.gate.is_wanted and (spec.check or spec.until)):
+    if not (step.job.gate.is_wanted and (spec.check or spec.until or spec.retry.finder)):
         return None
     return GateSettings(
         prepare=spec.prepare,

@@ -7,10 +7,10 @@ import msgspec
 
 from codeconvoy.schemas.answers import Refusal
 from codeconvoy.schemas.budget import NANO
-from codeconvoy.schemas.campaign_records import Quota
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import MAX_REASON_CHARS
 from codeconvoy.schemas.globs import matches
+from codeconvoy.schemas.job.campaign.finder import quota_of
 from codeconvoy.schemas.job.delay_causes import noted
 from codeconvoy.schemas.job.parts import NEVER, Discussion
 from codeconvoy.schemas.job.rules import with_rules
@@ -208,7 +208,7 @@ class Step:
         reads: tuple[str, ...] = (),
         earlier: RetriedTask | None = None,
         author: str = "",
-        quota: Quota | None = None,
+        claims: tuple[int, ...] = (),
     ) -> None:
         """Dispatch the first round of a task, unless an earlier job has finished it."""
         spec, goal = self.spec, goal or self.spec.goal
@@ -222,7 +222,7 @@ class Step:
             is_gated=self.job.is_gated and not path,
             hold=spec.accept.holds and kind_of(work).is_authored,
             protect=(*spec.protect, *(self.job.imported.protected if self.job.imported else ())),
-            quota=quota,
+            quota=quota_of(spec, claims) if kind_of(work).takes_messages else None,
         )
         task = Task(
             task_id=task_id,

@@ -155,3 +155,21 @@ def test_a_dry_run_reads_a_report_that_the_finder_writes_in_its_folder(fleet, tm
     found = fleet.convoy("run", fleet.job_file(job), "--dry-run", "-o", "json").json()
     assert [(one["path"], one["line"]) for one in found["problems"]] == [("app/m.py", 1), ("app/m.py", 2)]
     assert [one["title"] for one in found["tasks"]] == ["Fix 2 problems in app/m.py"]
+
+
+def test_what_a_finder_corrects_in_its_own_copy_is_still_a_problem(fleet, tmp_path):
+    files = {"app/m.py": b"v = 'x'\n", "app/good.py": b"v = 1\n", "uv.lock": b"old\n"}
+    finder = f"{RUFF} --fix -q; touch app/good.py; echo new > uv.lock"
+    job = campaign(repository(tmp_path / "fix", files), "Quote", finder)
+    found = fleet.convoy("run", fleet.job_file(job), "--dry-run", "-o", "json").json()
+    assert [one["path"] for one in found["problems"]] == ["app/m.py"]
+
+
+def test_problems_that_a_fix_uncovers_in_its_own_file_land_and_those_that_it_writes_do_not(fleet, tmp_path):
+    repo = repository(tmp_path / "chain", {"a.txt": b"first\nold\nold\n"})
+    goal = (
+        "Renew\nFIRST sed -i 's/old/new/; s/first/old 1\\nold 2/' a.txt\n"
+        "MORE printf 'x\\nold\\nold\\n' > a.txt"
+    )
+    ended = fleet.run_job(campaign(repo, goal, "! git grep -n first && ! git grep -n old"))
+    assert (ended["status"], texts_of(repo, "result")) == ("succeeded", {"a.txt": "x\nnew\nnew\n"})

@@ -30,6 +30,9 @@ def census_of(problems: Iterable[Problem], *, is_partial: bool = False) -> Censu
 class CampaignWorld(JobWorld):
     """A campaign whose service tasks answer by themselves. The test plays the agents."""
 
+    limit: int | None = None
+    """The finder stops after so many problems."""
+
     def __init__(self, problems: Iterable[Problem], roles: tuple[str, ...] = ("a",), **fields: Any) -> None:
         super().__init__()
         self.problems = list(problems)
@@ -50,7 +53,8 @@ class CampaignWorld(JobWorld):
 
     def finds(self) -> None:
         task, work = self.one(FindWork)
-        self.answer(task, result=answer_demand(census_of(self.problems), work.demand, self.changes))
+        listed = census_of(self.problems[: self.limit], is_partial=bool(self.limit and self.problems))
+        self.answer(task, result=answer_demand(listed, work.demand, self.changes))
 
     def serve(self) -> None:
         """Answer all tasks but those of agents."""

@@ -6,7 +6,7 @@ from codeconvoy.orchestrator.actions.project.local_commands import local_tree
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.campaign_records import Demand, Share
 from codeconvoy.schemas.errors import BadInput, UnreadableFinder
-from codeconvoy.schemas.job.campaign.tasks import finder_of
+from codeconvoy.schemas.job.campaign.finder import finder_of
 from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog

@@ -3,8 +3,9 @@
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.findings import count_silenced
+from codeconvoy.schemas.job.campaign.finder import finder_of
 from codeconvoy.schemas.job.campaign.goals import count_of, describe_left, why_unfixed
-from codeconvoy.schemas.job.campaign.tasks import demand_of, finder_of, why_stopped
+from codeconvoy.schemas.job.campaign.tasks import demand_of, why_stopped
 from codeconvoy.schemas.job.state import RUNNER_ROLE
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_facts import JobStatus
@@ -46,11 +47,13 @@ def campaign_outcome(step: Step, status: JobStatus, reason: str) -> tuple[JobSta
             JobStatus.PARTIAL,
             "the finder lists them on the branch, though its run before did not",
         )
+    retry = step.spec.retry
+    earlier = f"silenced in {count_of(retry.silenced, 'place')} before this retry" * bool(retry.silenced)
     if not campaign.start and not campaign.left:
-        return status, reason or "the finder lists no problem"
+        return status, "; ".join(filter(None, (reason or "the finder lists no problem", earlier)))
     counts = describe_left(campaign.start, campaign.left)
     silenced = count_silenced(one for state in step.tasks.values() for one in state.weakened)
-    parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), reason)
+    parts = (counts, f"silenced in {count_of(silenced, 'place')}" * bool(silenced), earlier, reason)
     status = JobStatus.PARTIAL if status is JobStatus.BUDGET_EXHAUSTED else status
     return status, "; ".join(filter(None, parts))
 

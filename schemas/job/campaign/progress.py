@@ -67,7 +67,9 @@ class Campaign(Part, frozen=True, kw_only=True):
     ended: int = 0
     """The numbers of tasks that have started and ended."""
     ended_at_fall: int = 0
-    """The number of tasks that had ended when the count last fell."""
+    """The number of tasks that had ended when the count last fell, or the finder got to a new stop."""
+    stops: tuple[int, ...] = ()
+    """The latest values of `Found.stop`. To come back to one of them is no progress."""
     task_ms: int = 0
     """The durations of the ended tasks, added up. No rule of the fold reads it."""
 

@@ -8,8 +8,9 @@ and one that a task has left is found again, however that task has ended.
 from msgspec.structs import replace
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.campaign_records import Demand, Finder, Quota, Share, ShareAttempt
+from codeconvoy.schemas.campaign_records import Demand, Share, ShareAttempt
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.campaign.finder import finder_of
 from codeconvoy.schemas.job.campaign.goals import count_of, goal_of
 from codeconvoy.schemas.job.campaign.progress import (
     Campaign,
@@ -33,14 +34,10 @@ MAX_KEYS = 20_000
 """Problems of the open tasks, and as many of the failed ones. Their digests travel in one record."""
 IDLE_TASKS = 20
 """Tasks that may end without a fall of the count, besides two for each agent."""
+REMEMBERED_STOPS = 100
 MIN_ATTEMPTS, MAX_ATTEMPTS = 2, 3
 """Tasks that may fail on one problem. Within these bounds, each of the campaign's roles gets a turn."""
 _WITHOUT_AGENT = (TaskStatus.QUEUED, TaskStatus.HELD, TaskStatus.HUMAN, TaskStatus.ASKING)
-
-
-def finder_of(spec: JobSpec) -> Finder:
-    """Return the finder of a campaign."""
-    return Finder(command=spec.until, prepare=spec.prepare, directory=spec.directory, services=spec.services)
 
 
 def begin_campaign(step: Step) -> None:
@@ -91,6 +88,8 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
     task = replace(state.task, work=replace(work, demand=Demand()))
     step.put_task(replace(state, task=task, result=Found(snapshot=found.snapshot, count=found.count)))
     settled = frozenset(found.settled)
+    is_new_stop = bool(found.stop) and found.stop not in campaign.stops
+    has_advanced = found.count < campaign.left or is_new_stop
     step.change(
         campaign=campaign.updated(
             finding="",
@@ -100,7 +99,8 @@ def on_found(step: Step, state: TaskState, found: Found) -> None:
             # A worker that reports more work and hands out none would be asked for ever.
             has_more=found.has_more and bool(found.shares or not work.demand.tasks),
             failed=tuple(one for one in campaign.failed if one.task_id not in settled),
-            ended_at_fall=campaign.seen_ended if found.count < campaign.left else campaign.ended_at_fall,
+            ended_at_fall=campaign.seen_ended if has_advanced else campaign.ended_at_fall,
+            stops=(campaign.stops + (found.stop,) * is_new_stop)[-REMEMBERED_STOPS:],
         )
     )
     if step.job.ends_as is None and not why_stopped(step.spec, step.job.campaign):
@@ -168,9 +168,8 @@ def _start_task(step: Step, share: Share) -> None:
         turn = roles.index(earlier.task.role) + 1
     role, unit_id = roles[turn % len(roles)], f"{GOAL} {campaign.started + 1}"
     task_id = ids.task_id(step.job.job_id, "edit", role, unit_id)
-    quota = Quota(finder=finder_of(spec), claims=share.claims, forbids_silencing=spec.forbid_silencing)
     goal = goal_of(spec, share, earlier)
-    step.send(task_id, role, "", EditWork(prepare=spec.prepare), unit=unit_id, goal=goal, quota=quota)
+    step.send(task_id, role, "", EditWork(prepare=spec.prepare), unit=unit_id, goal=goal, claims=share.claims)
     step.put_unit(Unit(unit_id=unit_id, path="", stage=Stage.GENERATE, authors=(task_id,), tasks=(task_id,)))
     attempt = ShareAttempt(task_id=task_id, keys=share.keys, number=share.attempt)
     step.change(

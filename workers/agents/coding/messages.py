@@ -67,9 +67,10 @@ def campaign_notice(task: Task) -> str:
     if (quota := task.terms.quota) is None:
         return ""
     consequence = "never lands" if quota.forbids_silencing else "is sent back, and reported to the user"
+    owed = "it fixes at least one of yours, and " * bool(quota.claims)
     return (
         "Other agents fix the other problems, so leave those alone. Line numbers may have moved. Your change "
-        "lands only if it fixes at least one of yours, and the total does not rise. Correct the code: a "
+        f"lands only if {owed}the total does not rise. Correct the code: a "
         "change that adds comments which suppress problems, edits the tool's settings or deletes files "
         f"{consequence}."
     )

@@ -50,7 +50,7 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
         yield from campaign_summary(campaign, job.job_id)
     for state in view.weakening_tasks:
         yield "weakened", plain(f"by {subject_of(state.task)}")
-        yield from (("", plain(line)) for line in describe_findings(state.weakened_tests))
+        yield from (("", plain(line)) for line in describe_findings(view.weakened_by(state)))
     yield from gate_summary(view)
     for task in view.tasks:
         if task.answer and campaign is None:  # those of a campaign explain what has resisted

@@ -8,20 +8,30 @@ import pytest
 
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.views.campaign import Forecast, campaign_of
+from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.left_work import job_commands
 from codeconvoy.schemas.answers import Answer, AnswerKind
+from codeconvoy.schemas.campaign_records import Finder, Quota
 from codeconvoy.schemas.events import Strategy, Usage
 from codeconvoy.schemas.findings import CheckFinding, FindingKind, for_record
 from codeconvoy.schemas.job.campaign.progress import MAX_POINTS, CountPoint, Pilot, with_point
-from codeconvoy.schemas.job_facts import JobStatus, MessageSent, PilotApproved, RoundAnswered, RuleAdded
+from codeconvoy.schemas.job.follow_up import follow_up
+from codeconvoy.schemas.job_facts import (
+    JobStatus,
+    JobSubmitted,
+    MessageSent,
+    PilotApproved,
+    RoundAnswered,
+    RuleAdded,
+)
 from codeconvoy.schemas.job_spec import CAMPAIGN_SECONDS
 from codeconvoy.schemas.problems import Problem
-from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import FindWork
+from codeconvoy.schemas.results import Imported, Worked
+from codeconvoy.schemas.tasks import EditWork, FindWork, ImportWork
 from codeconvoy.workers.git.forge.description import WorkspaceReport
 from codeconvoy.workers.runtime.projection.job_fields import dump
 from tests.support.campaign_world import CampaignWorld, problems_in
-from tests.support.job_world import cast
+from tests.support.job_world import JobWorld, cast
 
 
 def test_it_succeeds_after_a_fresh_count_of_what_was_published():
@@ -172,6 +182,26 @@ def test_changes_that_only_swap_one_problem_for_another_come_to_an_end():
     world.ended(JobStatus.PARTIAL, "made no progress")
 
 
+def test_a_finder_that_stops_at_its_first_problem_makes_progress_without_a_fall():
+    world = CampaignWorld(problems_in(40, 1))
+    world.limit = 1
+    world.play(world.fixes)
+    world.ended(JobStatus.SUCCEEDED)
+
+
+def test_such_a_finder_that_goes_round_in_circles_comes_to_an_end():
+    world = CampaignWorld(problems_in(3, 1))
+    world.limit = 1
+
+    def fix_one_and_break_another(task):
+        fixed = world.given(task)
+        world.fixes(task)
+        world.problems += fixed
+
+    world.play(fix_one_and_break_another)
+    world.ended(JobStatus.PARTIAL, "made no progress")
+
+
 def test_at_the_budget_it_counts_what_is_left_and_a_retry_is_the_same_campaign():
     world = CampaignWorld(problems_in(5, 20), parallel=2)
     world.serve()
@@ -201,6 +231,26 @@ def test_silenced_places_are_counted_apart():
 
     world.play(silence)
     world.ended(JobStatus.SUCCEEDED, "0 of 20 problems left; silenced in 70 places")
+    again = CampaignWorld([], retry=Leftovers(world.state, world.state.spec, {}, (), ()).plan().retry)
+    again.play(pytest.fail)
+    again.ended(JobStatus.SUCCEEDED, "no problem; silenced in 70 places before this retry")
+
+
+def test_a_task_that_goes_on_after_the_end_is_still_bound_by_the_finder():
+    world = CampaignWorld(problems_in(1, 1), forbid_silencing=True)
+    world.play(world.void)
+    state = next(one for one in world.state.tasks.values() if one.unit)
+    later = JobWorld()
+    later.say(JobSubmitted(spec=follow_up(world.state, [state]), may_use_gate=True))
+    task, work = later.one(ImportWork)
+    later.answer(task, result=Imported(commit="c0ffee", files=(), has_gate=True))
+    task, _ = later.one(EditWork)
+    assert work.gate is not None
+    assert task.terms.quota == Quota(finder=Finder(command="lint"), forbids_silencing=True)
+    hidden = CheckFinding(kind=FindingKind.FILE_DELETED, name="a.py")
+    later.answer(task, result=Worked(), changed=["a.py"], weakened=(hidden,))
+    view = JobView(later.state)
+    assert [view.weakened_by(one) for one in view.weakening_tasks] == [(hidden,)]
 
 
 def test_a_missed_quota_costs_a_round_and_is_not_called_a_failed_check():

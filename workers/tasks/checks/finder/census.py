@@ -31,7 +31,7 @@ class Census:
     """A listing that can be compared with that of another tree."""
 
     def __init__(self, listing: ProblemList) -> None:
-        self.is_partial = listing.is_partial
+        self.is_partial, self.may_be_chain = listing.is_partial, listing.may_be_chain
         self.problems: list[Counted] = []
         """In the order of their paths and lines."""
         self.counts = Counter[int]()
@@ -45,6 +45,11 @@ class Census:
 
     def __len__(self) -> int:
         return len(self.problems)
+
+    @property
+    def digest(self) -> int:
+        """The same for listings with the same problems."""
+        return _digest(" ".join(map(str, sorted(one.key for one in self.problems))))
 
     def beyond(self, other: "Census") -> Iterator[Counted]:
         """Yield the problems that another tree lacks. Of equal ones in a file, these are the last."""

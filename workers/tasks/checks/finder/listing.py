@@ -14,10 +14,11 @@ from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS, without_colours
 from codeconvoy.schemas.problems import MAX_PROBLEM_CHARS, Problem
 from codeconvoy.workers.tasks.checks.finder.printed_paths import PrintedPaths
 from codeconvoy.workers.tasks.checks.finder.report_formats import read_report
-from codeconvoy.workers.tasks.checks.finder.text_formats import Resolve, read_text
+from codeconvoy.workers.tasks.checks.finder.text_formats import MAX_LINE_CHARS, Resolve, is_pytest, read_text
 
 _FIRST_SHELL_STATUS = 124
 """From here on, a status means a time-out, a program that could not start, or a signal."""
+_REWRITTEN = "the finder rewrites this file; run it, and keep what it writes"
 _NO_MATCH = (1, 123)
 """The status of a search without a match, and that of xargs after one."""
 _SEARCH = re.compile(r"(?:^|[\s|;&(/])(?:[efzu]?grep|rg|ag|ack|ast-grep)\s[^;&]*$")
@@ -26,6 +27,11 @@ _TASK_RUNNER = re.compile(
     r"(?:cd \S+ && )?(?:make|npm|pnpm|yarn|bun|just|task|tox|nox|mvn|\S*gradlew?)\b[^|;]*"
 )
 """These print much, but pass on the failure of what they run."""
+_CHAIN = re.compile(r"&&|^(?:\./|(?:ba)?sh )|\.sh\b")
+_ENTER_FOLDER = re.compile(r"\bcd \S+ *&& *")
+_CUT_OFF = re.compile(r"\|\s*(?:head|tail)\b")
+_PLACE = re.compile(r"""(?<![^\s"'=(\[,:])([^\s"'=(\[,:]+)(?::\d+\b(?!.*\bnote: )|\(\d+,\d+\)|",)""")
+"""A path with a line number, or as a value in JSON."""
 _REPORT_NAME = re.compile(r"[\w./-]+\.(?:sarif|xml|json)\b")
 
 _CRASH = re.compile(
@@ -57,6 +63,8 @@ _STOPPED_EARLY = re.compile(
 _SYNTAX_ERROR = re.compile(
     r"(?:error )?Parsing error|invalid-syntax|E999 |error TS1[01]\d\d: .*(?:expected|Unterminated)"
     r"|pytest can't collect |error: .* \[syntax\]$"
+    r"|error: (?:expected (?:one of|item|expression|identifier|`)|this file contains an unclosed delimiter"
+    r"|(?:unexpected|mismatched) closing delimiter)|syntax error: |expected .*, found '"
 )
 
 
@@ -74,6 +82,8 @@ class FinderRun:
     """The absolute path of the repository, as the finder saw it."""
     reports: Mapping[str, bytes] = field(default_factory=dict)
     """Those of `named_reports` that it has written."""
+    rewritten: Sequence[str] = ()
+    """The files of the repository that it has changed in its copy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +93,13 @@ class ProblemList:
     problems: Sequence[Problem]
     is_partial: bool = False
     """The finder has stopped early or skipped a file, as after a syntax error. It may hide others."""
+    may_be_chain: bool = False
+    """The finder may run several tools, of which the first with a problem hides the others."""
+
+
+def is_syntax_error(problem: Problem) -> bool:
+    """Return whether a problem keeps the finder from reading its file."""
+    return _SYNTAX_ERROR.match(problem.text) is not None
 
 
 def named_reports(command: str, directory: str, files: Container[str]) -> list[str]:
@@ -105,7 +122,7 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
     if reported is None:
         reported = _read_reports([stdout.encode(errors="replace")], resolve)
     # Failing tests print tracebacks, and a report may quote anything.
-    is_quoting = reported is not None or "short test summary info" in stdout or " passed in " in stdout[-200:]
+    is_quoting = reported is not None or is_pytest(stdout)
     if crash := _CRASH.search(stderr) or (not is_quoting and _CRASH.search(stdout)):
         raise UnreadableFinder(
             f"it crashed{_quote(stderr if crash[0].startswith('Traceback') else '', crash[0])}"
@@ -114,12 +131,16 @@ def read_listing(run: FinderRun, files: Collection[str]) -> ProblemList:
         problems = read_text(stdout, resolve) + read_text(stderr, resolve, is_stderr=True)
     else:
         problems = reported
+    problems += [Problem(path, 0, _REWRITTEN) for path in run.rewritten]
     if not problems:
-        _require_clean_run(run, stdout if reported is None else "", stderr)
+        _require_clean_run(run, stdout if reported is None else "", stderr, resolve)
     problems = sorted(map(_shorten, problems), key=lambda one: (one.path, one.line))
-    has_stopped = any(map(_STOPPED_EARLY.search, (stdout, stderr)))
+    command = _ENTER_FOLDER.sub("", _QUOTED.sub("x", run.command))
+    has_stopped = bool(_CUT_OFF.search(command)) or any(map(_STOPPED_EARLY.search, (stdout, stderr)))
     return ProblemList(
-        problems, bool(problems) and (has_stopped or any(_SYNTAX_ERROR.match(one.text) for one in problems))
+        problems,
+        is_partial=bool(problems) and (has_stopped or any(map(is_syntax_error, problems))),
+        may_be_chain=bool(_CHAIN.search(command) or _TASK_RUNNER.fullmatch(command)),
     )
 
 
@@ -128,7 +149,7 @@ def _read_reports(contents: Sequence[bytes], resolve: Resolve) -> list[Problem] 
     return [problem for report in reports for problem in report] if reports else None
 
 
-def _require_clean_run(run: FinderRun, stdout: str, stderr: str) -> None:
+def _require_clean_run(run: FinderRun, stdout: str, stderr: str, resolve: Resolve) -> None:
     if (
         run.status in _NO_MATCH
         and _SEARCH.search(_QUOTED.sub("x", run.command))
@@ -136,16 +157,23 @@ def _require_clean_run(run: FinderRun, stdout: str, stderr: str) -> None:
     ):
         return
     if run.status:
-        raise UnreadableFinder(
-            f"it failed with status {run.status} and named no problem{_quote(stderr, stdout)}"
-        )
+        reason = f"it failed with status {run.status} and named no problem{_quote(stderr, stdout)}"
+        is_silent = not (stdout + stderr).strip() or any(map(_SEARCH.search, stdout.split("\n")[-3:]))
+        hint = ". If a search in it has found nothing, put `|| true` after that search"
+        raise UnreadableFinder(reason + hint * is_silent)
     # The status of a pipeline is that of its last command, so 0 is no proof.
     for output in (stderr, stdout):
         if found := _FAILURE.search(output) or _COUNTED_FAILURES.search(output):
             line = output[output.rfind("\n", 0, found.start()) + 1 :].partition("\n")[0]
             raise UnreadableFinder(f"it reported a failure but named no problem{_quote(line)}")
+    if is_pytest(stdout):  # its warnings name places
+        return
+    remedy = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing if no problem is left"
+    # Warnings in an unknown format leave the status at 0, and a wrapper may still print "Done".
+    for line in stdout.split("\n"):
+        if any(resolve(found[1]) for found in _PLACE.finditer(line[:MAX_LINE_CHARS])):
+            raise UnreadableFinder(f"it names a place in a form that can't be read{_quote(line)}", remedy)
     if stdout.strip() and not (_SUCCESS.search(stdout) or _TASK_RUNNER.fullmatch(run.command)):
-        remedy = "Make it print 'path:line: text', paths, SARIF or JUnit, and nothing if no problem is left"
         raise UnreadableFinder(f"its output names no file of the repository{_quote(stdout)}", remedy)
 
 

@@ -1,6 +1,7 @@
 """Runs a campaign's finder in the sandbox, and remembers the problems of the latest trees."""
 
 import asyncio
+import os
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -20,6 +21,7 @@ from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.finder.census import Census
 from codeconvoy.workers.tasks.checks.finder.listing import FinderRun, named_reports, read_listing
+from codeconvoy.workers.tasks.checks.finder.rewritten import rewritten_files
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, failure_of_prepare, output_of
 
 MAX_OUTPUT_BYTES = 256 * 1024**2
@@ -72,7 +74,7 @@ class SandboxFinders(Finders):
 
     async def _run(self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog) -> FinderRun:
         setup = CheckSetup(prepare=finder.prepare, directory=finder.directory, services=finder.services)
-        written = _WrittenFiles(named_reports(finder.command, finder.directory, tree.files))
+        written = _WrittenFiles(tree, named_reports(finder.command, finder.directory, tree.files))
         commands = SnapshotCommands(self._preparations, setup, log, written.collect)
         try:
             ended = await commands.run(f"{_REDIRECTION}\n{finder.command}", tree, seconds)
@@ -98,6 +100,7 @@ class SandboxFinders(Finders):
             directory=finder.directory,
             root=written.texts[_FOLDER].rstrip("\n").removesuffix(finder.directory).rstrip("/"),
             reports=written.reports,
+            rewritten=written.rewritten,
         )
 
 
@@ -105,9 +108,11 @@ class SandboxFinders(Finders):
 class _WrittenFiles:
     """Takes a finder's output and reports out of its sandbox."""
 
+    tree: SnapshotTree
     report_paths: list[str]
     texts: dict[str, str] = field(default_factory=lambda: dict.fromkeys((_FOLDER, _STDOUT, _STDERR), ""))
     reports: dict[str, bytes] = field(default_factory=dict)
+    rewritten: list[str] = field(default_factory=list)
     room: int = MAX_OUTPUT_BYTES
 
     async def collect(self, sandbox: Sandbox) -> None:
@@ -119,6 +124,10 @@ class _WrittenFiles:
             self.reports = {
                 path: found for path in self.report_paths if (found := self._read(checkout, path))
             }
+            if self.texts[_FOLDER]:
+                with home.folder("") as folder:
+                    start = os.stat(_FOLDER, dir_fd=folder, follow_symlinks=False).st_mtime_ns
+                self.rewritten = list(rewritten_files(checkout, self.tree, start))
 
     def _read(self, directory: Directory, path: str) -> bytes:
         content = directory.read(path, max(self.room, 0) + 1) or b""

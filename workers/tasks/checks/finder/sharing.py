@@ -45,6 +45,7 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
         snapshot=snapshot,
         count=len(census),
         shares=tuple(shares),
+        stop=census.digest if census.is_partial else 0,
         has_more=next(remaining, None) is not None,
         resisting=len(resisting),
         examples=tuple(

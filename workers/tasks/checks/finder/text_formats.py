@@ -34,6 +34,10 @@ _ERROR_CODE = re.compile(r"\[[a-z-]+\]$")
 _PYTEST_START = re.compile(r"=+ test session starts =+")
 _PYTEST_SUMMARY = re.compile(r"=+ short test summary info =+")
 _PYTEST_END = re.compile(r"=* ?((?:\d+ \w+(?: \w+)?,? )+)in \d+\.\d+s\b.*")
+_PYTEST_PROGRESS = re.compile(r"[.FEsxX]+ +\[ *\d+%\]")
+_PYTEST_QUIET_END = re.compile(
+    rf"(?:FAILED|ERROR|-- Docs:) .*|{_PYTEST_SUMMARY.pattern}|{_PYTEST_PROGRESS.pattern}"
+)
 _PYTEST_FAILURE = re.compile(r"(?:FAILED|ERROR) ([^\[]+?(?:\[.*?\])?)(?: - (.*))?")
 
 
@@ -44,14 +48,32 @@ def read_text(text: str, resolve: Resolve, *, is_stderr: bool = False) -> list[P
         UnreadableFinder: a problem is in a file that the repository does not have, or pytest does not name
             its failures.
     """
-    lines = [line[:MAX_LINE_CHARS].rstrip() for line in text.replace("\0", "\n").split("\n")]
-    end = next((at for at in reversed(range(len(lines))) if _PYTEST_END.fullmatch(lines[at])), None)
-    if end is None:
+    lines = _lines(text)
+    if (end := _end_of_pytest(lines)) is None:
         return list(_diagnostics(lines, resolve, is_stderr))
     # The tracebacks, warnings and captured output of tests look like problems too.
     start = next((at for at, line in enumerate(lines[:end]) if _PYTEST_START.fullmatch(line)), 0)
     others = _diagnostics([*lines[:start], *lines[end + 1 :]], resolve, is_stderr)
     return [*_failed_tests(lines[start : end + 1], resolve), *others]
+
+
+def is_pytest(text: str) -> bool:
+    """Return whether a stream holds a run of pytest."""
+    return _end_of_pytest(_lines(text)) is not None
+
+
+def _lines(text: str) -> list[str]:
+    return [line[:MAX_LINE_CHARS].rstrip() for line in text.replace("\0", "\n").split("\n")]
+
+
+def _end_of_pytest(lines: Sequence[str]) -> int | None:
+    def last(pattern: re.Pattern[str]) -> int:
+        return next((at for at in reversed(range(len(lines))) if pattern.fullmatch(lines[at])), -1)
+
+    if (end := last(_PYTEST_END)) > (summary := last(_PYTEST_SUMMARY)):
+        return end
+    # With -qq, as from one -q in the settings and one in the command, pytest prints no counts.
+    return last(_PYTEST_QUIET_END) if summary >= 0 or last(_PYTEST_PROGRESS) >= 0 else None
 
 
 def _failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
@@ -60,7 +82,10 @@ def _failed_tests(lines: Sequence[str], resolve: Resolve) -> list[Problem]:
     for found in filter(None, map(_PYTEST_FAILURE.fullmatch, lines[start:])):
         path, _, test = found[1].partition("::")
         problems.append(Problem(resolve(path), 0, test or f"pytest can't collect {path}", found[2] or ""))
-    if not problems and re.search(r"\d (?:failed|error)", lines[-1]):
+    has_failed = re.search(r"\d (?:failed|error)", lines[-1]) or any(
+        _PYTEST_PROGRESS.fullmatch(line) and re.search("[FE]", line) for line in lines
+    )
+    if has_failed and not problems:
         raise UnreadableFinder("pytest does not name the tests that failed", "Run it with -rfE")
     return problems
 

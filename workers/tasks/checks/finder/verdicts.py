@@ -5,9 +5,11 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.job.campaign.goals import count_of
 from codeconvoy.schemas.problems import Problem
-from codeconvoy.workers.tasks.checks.finder.census import Census
+from codeconvoy.workers.tasks.checks.finder.census import Census, Counted
+from codeconvoy.workers.tasks.checks.finder.listing import is_syntax_error
 
 MAX_SHOWN = 30
+_HIDES = "with this change the finder stops early, so it hides problems:"
 
 
 class ClaimedChange(NamedTuple):
@@ -16,6 +18,8 @@ class ClaimedChange(NamedTuple):
     claims: frozenset[int]
     paths: Collection[str]
     """The files that it changes."""
+    written: Collection[tuple[str, int]] = ()
+    """The paths and numbers of the lines that it has written."""
 
 
 class Miss(NamedTuple):
@@ -36,8 +40,10 @@ class Miss(NamedTuple):
 def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss | None:
     """Return why a change must not land; None if it may."""
     new, gone = [one.problem for one in after.beyond(before)], list(before.beyond(after))
-    if after.is_partial and not before.is_partial:
-        return Miss("with this change the finder stops early, so it hides problems:", new)
+    if stops := _new_syntax_errors(before, new, change):
+        return Miss(_HIDES, stops)
+    if _stops_finder(before, after, gone, new, change):
+        return Miss(_HIDES, new)
     own = [one.problem for one in before.problems if one.is_claimed(change.claims)]
     if change.claims and not own and not before.is_partial:
         is_useful = len(after) < len(before)
@@ -49,6 +55,28 @@ def judge_change(before: Census, after: Census, change: ClaimedChange) -> Miss |
     return None
 
 
+def _new_syntax_errors(before: Census, new: Sequence[Problem], change: ClaimedChange) -> list[Problem]:
+    """A finder that stops early anyway, as a compiler does, sees still less of a file that it can't parse."""
+    broken = {one.problem.path for one in before.problems if is_syntax_error(one.problem)}
+    return [
+        one for one in new if one.path in change.paths and one.path not in broken and is_syntax_error(one)
+    ]
+
+
+def _stops_finder(
+    before: Census, after: Census, gone: Sequence[Counted], new: Sequence[Problem], change: ClaimedChange
+) -> bool:
+    """Return whether the finder gets less far with a change."""
+    are_all_gone = len(gone) == len(before)
+    are_own = all(one.is_claimed(change.claims) or one.problem.path in change.paths for one in gone)
+    if after.is_partial and not before.is_partial:
+        # The next tool of a chain may stop early, too.
+        is_next_tool = bool(gone) and are_all_gone and are_own and before.may_be_chain
+        return not is_next_tool or _written_problems(after, new, change) > 0
+    # An earlier tool of a chain fails now: of the whole list, only new problems in its own files are left.
+    return are_all_gone and not are_own and bool(new) and all(one.path in change.paths for one in new)
+
+
 def _were_hidden(
     before: Census, after: Census, gone: int, new: Sequence[Problem], change: ClaimedChange
 ) -> bool:
@@ -56,9 +84,19 @@ def _were_hidden(
     if not gone:
         return False
     reaches_further = any(problem.path not in change.paths for problem in new)
+    are_in_old_lines = _written_problems(after, new, change) <= gone
     if before.is_partial:
-        return reaches_further or not after.is_partial
-    return reaches_further and gone == len(before)
+        return reaches_further or are_in_old_lines or not after.is_partial
+    return gone == len(before) and (reaches_further or (before.may_be_chain and are_in_old_lines))
+
+
+def _written_problems(after: Census, new: Sequence[Problem], change: ClaimedChange) -> int:
+    """Count the new problems in the lines that a change has written, and those that equal them."""
+    identities = {one.identity for one in new}
+    written = (
+        one.problem for one in after.problems if (one.problem.path, one.problem.line) in change.written
+    )
+    return sum(one.identity in identities for one in written)
 
 
 def all_fix_their_own(before: Census, after: Census, changes: Sequence[ClaimedChange]) -> bool:

@@ -5,6 +5,7 @@ its quota. That change is sent back only when it is the first, so that no unland
 """
 
 import asyncio
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -12,10 +13,11 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.campaign_records import Finder
 from codeconvoy.schemas.errors import UnreadableFinder
+from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.results import Worked
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.tasks.checks.finder.census import Census
@@ -84,10 +86,15 @@ class QuotaRule:
         if isinstance(after, UnreadableFinder):
             miss: Miss | None = Miss(f"the finder fails with this change: {after.reason}")
         else:
-            miss = await asyncio.to_thread(judge_change, before, after, _change_of(item))
+            change = _change_of(item)._replace(written=await self._written(stack, position))
+            miss = await asyncio.to_thread(judge_change, before, after, change)
         return (
             Screened(position + 1) if miss is None else Screened(position, self._returned(stack, item, miss))
         )
+
+    async def _written(self, stack: Stack, position: int) -> Collection[tuple[str, int]]:
+        head = await self.snapshots.read(stack.head.name, stack.head.changes)
+        return await asyncio.to_thread(_written_lines, head, stack, position)
 
     async def _count(
         self, stack: Stack, prefix: int, finder: Finder, tries: int = 1
@@ -120,3 +127,20 @@ class QuotaRule:
 def _change_of(item: Stacked) -> ClaimedChange:
     quota = item.proposed.terms.quota
     return ClaimedChange(frozenset(quota.claims if quota else ()), {path for path, _, _ in item.changed})
+
+
+def _written_lines(head: SnapshotTree, stack: Stack, position: int) -> set[tuple[str, int]]:
+    """Return the lines of a proposal's files whose text these did not have before."""
+
+    def lines(entry: Entry | None) -> list[bytes]:
+        if entry is None:
+            return []
+        return (
+            stack.blobs[entry.blob] if entry.blob in stack.blobs else head.contents.read(entry.blob)
+        ).split(b"\n")
+
+    written = set[tuple[str, int]]()
+    for path, before, after in stack.items[position].changed:
+        old = set(lines(before))
+        written.update((path, number) for number, line in enumerate(lines(after), 1) if line not in old)
+    return written

@@ -114,6 +114,12 @@ def test_a_test_that_fails_in_another_way_is_the_same_problem():
             "..x\nsrc/a.py:3: DeprecationWarning: old\n2 passed, 1 xfailed, 1 warning in 0.01s\n",
             "",
         ),
+        (
+            "pytest -qq",
+            0,
+            "..   [100%]\n=== warnings summary ===\ntests/test_a.py::test_a\n  src/a.py:3: Old\n-- Docs: x\n",
+            "",
+        ),
         ("npm run lint", 0, "\n> shop@1.0.0 lint\n> eslint .\n", ""),
         (
             "lint",
@@ -140,6 +146,9 @@ def test_a_clean_run_lists_nothing(command, status, stdout, stderr):
         ("mypy src", 137, "src/a.py:1: error: x\n", ""),
         ("./find.py", 1, "src/a.py:1: x\n", "Traceback (most recent call last):\n  File 'f'\nKeyError: 1\n"),
         ("eslint -f json . || true", 0, '[{"filePath": "/repo/web/b.js", "errorCount": 2}]', ""),
+        ("make lint", 0, 'ruff check --output-format=json\n[{\n  "filename": "/repo/src/a.py",\n}]', ""),
+        ("pnpm -r lint", 0, "web lint: web/a.ts:3:1: unused\nDone\n", ""),
+        ("pytest -qq -rN || true", 0, ".F   [100%]\n", ""),
         ("make lint", 0, "Found 3 errors\n", ""),
         ("./find.sh", 0, "the tax module needs work\n", ""),
         ("grep -rn x .", 0, "src/a.py:1:x\nnode_modules/a/index.js:1:x\n", ""),
@@ -195,3 +204,31 @@ def test_git_grep_with_unusual_names_and_long_lines(tmp_path):
     stdout = subprocess.check_output(command, shell=True, cwd=tmp_path, text=True)
     listing = read_listing(FinderRun(command=command, status=0, stdout=stdout), names)
     assert listing.problems == [Problem(name, 1, "x" * MAX_PROBLEM_CHARS) for name in names]
+
+
+def test_pytest_without_its_last_line():
+    stdout = (
+        "F.  [100%]\ntests/test_a.py:2: AssertionError\n--- Captured stdout call ---\n3 passed in 0.1s\n"
+        "=== short test summary info ===\nFAILED tests/test_a.py::test_a - assert 0\n"
+    )
+    assert listed(stdout).problems == [Problem("tests/test_a.py", 0, "test_a", "assert 0")]
+
+
+@pytest.mark.parametrize(
+    ("command", "is_partial", "may_be_chain"),
+    [
+        ("cd src && git grep -n 'a && b | head'", False, False),
+        ("ruff check && mypy", False, True),
+        ("make lint", False, True),
+        ("./lint.sh", False, True),
+        ("mypy | head -50", True, False),
+    ],
+)
+def test_the_command_shows_what_it_may_hide(command, is_partial, may_be_chain):
+    listing = listed("src/a.py:1: x", command=command)
+    assert (listing.is_partial, listing.may_be_chain) == (is_partial, may_be_chain)
+
+
+def test_a_script_that_ends_with_a_search_is_told_how_to_succeed():
+    with pytest.raises(UnreadableFinder, match="true` after that search"):
+        listed("git grep -n x\n", 2, "make old", stderr="make: *** [Makefile:2: old] Error 1\n")

@@ -3,19 +3,27 @@
 import pytest
 
 from codeconvoy.schemas.problems import Problem
+from codeconvoy.workers.tasks.checks.finder.census import Census
+from codeconvoy.workers.tasks.checks.finder.listing import ProblemList
 from codeconvoy.workers.tasks.checks.finder.verdicts import ClaimedChange, all_fix_their_own, judge_change
-from tests.support.campaign_world import census_of
 
 
 def census(words):
-    """`a1` is the problem 1 of the file a. Lines count down, so they move. `!` stops the finder early."""
-    found = words.replace("!", "").split()
-    problems = [Problem(word[0], len(found) - n, word[1:]) for n, word in enumerate(found)]
-    return census_of(problems, is_partial="!" in words)
+    """`a1` is the problem 1 of the file a. Lines count down, so they move. `!` stops the finder early.
+
+    `a?` is a syntax error, `a1_` is in a line that no change has written, and `&` marks a chain of tools.
+    """
+    found = words.replace("!", "").replace("&", "").split()
+    problems = [
+        Problem(word[0], len(found) - n + 100 * ("_" in word), word[1].replace("?", "invalid-syntax"))
+        for n, word in enumerate(found)
+    ]
+    return Census(ProblemList(problems, is_partial="!" in words, may_be_chain="&" in words))
 
 
 def change(claimed, paths):
-    return ClaimedChange(frozenset(census(claimed).counts), set(paths))
+    written = {(path, line) for path in paths for line in range(100)}
+    return ClaimedChange(frozenset(census(claimed).counts), set(paths), written)
 
 
 @pytest.mark.parametrize(
@@ -34,6 +42,18 @@ def change(claimed, paths):
         ("a1 b1!", "a2 a3 b1!", "adds 2"),
         ("a1", "b1 c1", None),  # as with `ruff check && mypy`
         ("a1", "a2 a3", "adds 2"),
+        ("a1 b1!", "a2_ a3_ b1!", None),  # rustc reports no types in a file until its imports resolve
+        ("a1 b1", "a2_ a3_ b1", "adds 2"),
+        ("a1 a2 b1!", "a? b1!", "stops early"),
+        ("a1!", "b?!", None),
+        ("a1 b1 c1", "a2", "stops early"),  # a finding of ruff hides those of mypy
+        ("a1 b1 c1", "", None),
+        ("a1&", "a2_ a3_", None),
+        ("a1&", "a2 a3", "adds 2"),
+        ("a1&", "b1!", None),  # as with `ruff check && pytest -x`
+        ("a1&", "a2!", "stops early"),
+        ("a1 b1&", "c1!", "stops early"),
+        ("a1", "b1!", "stops early"),
         ("b1", "b1", "others have fixed"),
         ("b1 c1", "b1", None),
     ],

@@ -25,6 +25,9 @@ class Campaign(GateWorld):
                 edited = {path: stack.blobs[entry.blob] for path, entry in stack.edited(prefix).items()}
                 return world.count(world.holds() | edited)
 
+            async def _written(self, stack, position):
+                return ()
+
         self.gate._quotas = Rule(None, None, PATTERN_REDACTOR)
 
     def count(self, files):

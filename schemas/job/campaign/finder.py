@@ -1,0 +1,20 @@
+"""The finder of a campaign, or of a job that continues a campaign's tasks after its end."""
+
+from codeconvoy.schemas.campaign_records import Finder, Quota
+from codeconvoy.schemas.job_spec import JobSpec
+
+
+def finder_of(spec: JobSpec) -> Finder:
+    """Return a job's finder. Its command is empty if the job has none."""
+    command = spec.until or spec.retry.finder
+    return Finder(command=command, prepare=spec.prepare, directory=spec.directory, services=spec.services)
+
+
+def quota_of(spec: JobSpec, claims: tuple[int, ...] = ()) -> Quota | None:
+    """Return what a job's finder requires of a change; None if the job has none."""
+    finder = finder_of(spec)
+    return (
+        Quota(finder=finder, claims=claims, forbids_silencing=spec.forbid_silencing)
+        if finder.command
+        else None
+    )

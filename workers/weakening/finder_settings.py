@@ -21,8 +21,11 @@ from codeconvoy.workers.weakening.check_changes import (
 from codeconvoy.workers.weakening.check_parts import Read
 
 _CONFIGURATION_OPTION = re.compile(
-    r"""\s(?:-[cpf]|--(?:config(?:-file)?|project|rcfile|ignore-path|exclude-from))[ =]+["']?([^\s"';&|]+)"""
+    r"(?:\s(?:-[cpf]|--(?:config(?:-file)?|project|rcfile|ignore-path|exclude-from))[ =]+|\s@|\$\(cat +)"
+    r"""["']?([^\s"';&|)]+)"""
 )
+_CONFIGURATION_FOLDER = re.compile(r"""(?:\s--(?:config|rulesdir)[ =]+|\bgo run +)["']?([^\s"';&|)]+)""")
+_ENTERED_FOLDER = re.compile(r"""\bcd +["']?([^\s"';&|)]+)""")
 _SHARED_FILES = ("pyproject.toml", "setup.cfg", "tox.ini", "package.json")
 """Only a part of these files configures a tool."""
 _IGNORE_FILES = (r"\.(?:git|rg|fd)?ignore", whole_file)
@@ -76,9 +79,16 @@ def changed_finder(finder: str, directory: str, files: Sequence[EditedFile], rea
     tools = [name for name in _TOOLS if re.search(rf"(?<![\w.])(?:{name})(?![\w.])", text)]
     if not tools or "pre-commit" in tools:  # it may run any of them
         tools = list(_TOOLS)
-    named = {
-        posixpath.normpath(posixpath.join(directory, one)) for one in _CONFIGURATION_OPTION.findall(text)
-    }
+    starts = [posixpath.join(directory, one) for one in ("", *_ENTERED_FOLDER.findall(text))]
+
+    def paths(option: re.Pattern[str]) -> set[str]:
+        return {
+            posixpath.normpath(posixpath.join(start, one)) for start in starts for one in option.findall(text)
+        }
+
+    named = paths(_CONFIGURATION_OPTION)
+    # The folder in which a finder runs holds the code to correct, whatever else it holds.
+    folders = tuple(f"{one}/" for one in paths(_CONFIGURATION_FOLDER) - {*map(posixpath.normpath, starts)})
     return [
         *changed_parts(old, new),
         *(
@@ -87,6 +97,7 @@ def changed_finder(finder: str, directory: str, files: Sequence[EditedFile], rea
             if file.path not in old.texts
             and (
                 (file.path in named and posixpath.basename(file.path) not in _SHARED_FILES)
+                or file.path.startswith(folders)
                 or any(has_changed_settings(file, _TOOLS[name]) for name in tools)
                 or ("d?mypy" in tools and _is_shadowing_stub(file, read))
             )

@@ -25,6 +25,7 @@ def found(finder, *edits, others=None):
         ("/* eslint-disable */", "eslint-disable"),
         ("// @ts-ignore", "@ts-ignore"),
         ("#[allow(dead_code)]", "#[allow dead_code"),
+        ("#[cfg(any())]", "#[cfg(any())"),
         ("#![allow(", "#![allow"),
         ("f() //nolint:errcheck", "nolint errcheck"),
     ],
@@ -69,6 +70,11 @@ def test_a_wider_or_traded_suppression_is_new(before, after):
         ("ruff check", "src/ruff.toml", None, ""),
         ("ruff check", ".gitignore", "build\n", "build\nsrc/old\n"),
         ("ruff check --config ci/lint.toml", "ci/lint.toml", "a = 1\n", "a = 2\n"),
+        ("cd web && eslint -c rules.js .", "web/rules.js", "a", "b"),
+        ("semgrep --config=rules/ src", "rules/a.yml", "a", "b"),
+        ("mypy @files.txt", "files.txt", "a.py\nb.py\n", "a.py\n"),
+        ("mypy $(cat files.txt)", "files.txt", "a.py\nb.py\n", "a.py\n"),
+        ("go run ./tools/lint", "tools/lint/main.go", "a", "b"),
         ("npx tsc", "tsconfig.json", '{"strict": true}', "{}"),
         ("cargo clippy", "Cargo.toml", "", '[lints.rust]\nunused = "allow"\n'),
         ("make lint", ".flake8", None, "[flake8]\nignore = E\n"),
@@ -86,6 +92,7 @@ def test_other_settings_may_change():
         ("pyproject.toml", "[project]\n", '[project]\ndependencies = ["httpx"]\n[tool.ruff]\nfix = true\n')
     ]
     assert found("mypy --config-file pyproject.toml src", *edits, (".gitignore", "", "build\n")) == []
+    assert found("cd web && tsc -p . && go run . && tsc -p src", ("web/src/a.ts", "a", "b")) == []
 
 
 def test_a_file_that_leaves_the_finders_sight_is_named():

@@ -5,7 +5,7 @@ its quota. That change is sent back only when it is the first, so that no unland
 """
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -17,7 +17,7 @@ from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.gate_records import CheckFailed
 from codeconvoy.schemas.proposals import ProposalRecord, Void
 from codeconvoy.schemas.results import Worked
-from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
+from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.tasks.checks.finder.census import Census
@@ -94,7 +94,7 @@ class QuotaRule:
 
     async def _written(self, stack: Stack, position: int) -> Collection[tuple[str, int]]:
         head = await self.snapshots.read(stack.head.name, stack.head.changes)
-        return await asyncio.to_thread(_written_lines, head, stack, position)
+        return await asyncio.to_thread(written_lines, stack, position, head.contents.read)
 
     async def _count(
         self, stack: Stack, prefix: int, finder: Finder, tries: int = 1
@@ -129,15 +129,13 @@ def _change_of(item: Stacked) -> ClaimedChange:
     return ClaimedChange(frozenset(quota.claims if quota else ()), {path for path, _, _ in item.changed})
 
 
-def _written_lines(head: SnapshotTree, stack: Stack, position: int) -> set[tuple[str, int]]:
-    """Return the lines of a proposal's files whose text these did not have before."""
+def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> set[tuple[str, int]]:
+    """Return the lines of a proposal's files whose text these did not have before. `read` reads the head."""
 
     def lines(entry: Entry | None) -> list[bytes]:
         if entry is None:
             return []
-        return (
-            stack.blobs[entry.blob] if entry.blob in stack.blobs else head.contents.read(entry.blob)
-        ).split(b"\n")
+        return (stack.blobs[entry.blob] if entry.blob in stack.blobs else read(entry.blob)).split(b"\n")
 
     written = set[tuple[str, int]]()
     for path, before, after in stack.items[position].changed:

@@ -2,12 +2,13 @@
 
 import pytest
 
+from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.campaign_records import Finder, Quota
 from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.redact import PATTERN_REDACTOR
-from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule
+from codeconvoy.workers.tasks.checks.gate.quotas import QuotaRule, written_lines
 from tests.support.campaign_world import census_of
 from tests.support.gate_world import GateWorld
 
@@ -26,7 +27,8 @@ class Campaign(GateWorld):
                 return world.count(world.holds() | edited)
 
             async def _written(self, stack, position):
-                return ()
+                blobs = {ids.blob_id(text): text for text in world.holds().values()}
+                return written_lines(stack, position, blobs.__getitem__)
 
         self.gate._quotas = Rule(None, None, PATTERN_REDACTOR)
 
@@ -117,3 +119,20 @@ def test_if_the_finder_fails_on_the_head_the_queue_moves_and_nothing_lands():
         b"old",
         b"old",
     )
+
+
+class Compiler(Campaign):
+    """Stops at a file's word `old`. Without one, it lists each line with `bad`."""
+
+    def count(self, files):
+        lines = list(enumerate(files["a"].decode().split("\n"), 1))
+        word = "old" if b"old" in files["a"] else "bad"
+        return census_of((Problem("a", at, word) for at, line in lines if word in line), is_partial=True)
+
+
+@pytest.mark.parametrize(("content", "blamed"), [(b"new\n\nbad 1\nbad 2", set()), (b"bad 3\nbad 4", {"a"})])
+def test_problems_that_a_fix_uncovers_in_its_file_are_not_its_own(content, blamed):
+    world = Compiler({"a": b"old\nbad 1\nbad 2"})
+    world.fix("a", {"a": content})
+    world.drain()
+    assert world.blamed() == blamed

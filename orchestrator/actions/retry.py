@@ -48,16 +48,25 @@ class Retried:
     """The job that does the rest. The caller submits it, and provides workers. None if `job` has not ended,
     or has succeeded."""
 
+    @property
+    def is_ending(self) -> bool:
+        """Whether nothing was planned, since `job` is ending. Call again after its end."""
+        return not self.job.ended and self.job.ends_as is not None
+
 
 async def retry(fleet: Fleet, job: JobState, usd: float | None = None) -> Retried:
     """Let a job's agents work again, with a budget of `usd` or else the same amount again.
 
     Raises:
-        BadInput: the job was never accepted, or a follow-up of one of its tasks is still running.
+        BadInput: the job was never accepted, is running with another budget, or a follow-up of one of
+            its tasks is still running.
     """
     job = latest_retry(job, await fleet.jobs().jobs())
     if job.spec is None:
         raise BadInput("job", f"{job.job_id} was never accepted", "Submit it again")
+    if not job.ended and job.ends_as is None and usd not in (None, job.spec.budget.usd):
+        remedy = f"Leave out --budget, or first run: convoy cancel {job.job_id}"
+        raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", remedy)
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
     if not job.ended or job.status is JobStatus.SUCCEEDED:
         return Retried(job, None)

@@ -12,7 +12,13 @@ from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
-from codeconvoy.orchestrator.views.lookup import continuing_jobs, latest_retry, latest_task, task_in
+from codeconvoy.orchestrator.views.lookup import (
+    continuing_jobs,
+    find_job_or_task,
+    latest_retry,
+    latest_task,
+    task_in,
+)
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
@@ -98,6 +104,16 @@ async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
         raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
     await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
     return job
+
+
+async def tell_if_job(fleet: Fleet, wanted: str, text: str, usd: float | None = None) -> JobState | None:
+    """Call `add_rule` if `wanted` names a job. Return None if it names a task."""
+    job, task = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
+    if task is not None:
+        return None
+    if usd is not None:
+        raise BadInput("--budget", "a rule starts no job", "Leave it out")
+    return await add_rule(fleet, job, text)
 
 
 def about_line(text: str, path: str, number: int, line: str) -> str:

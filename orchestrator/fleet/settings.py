@@ -38,12 +38,12 @@ MAX_KEEP_SECONDS = 10 * 366 * 24 * 3_600
 MAX_KEEP_MEGABYTES = 1_000_000
 
 
-def find_data() -> Path:
+def find_data(directory: Path | None = None) -> Path:
     """Return the fleet's directory, if none is given: one for a whole git repository, wherever in it a
     command runs. Two fleets on one repository would publish two histories to one branch."""
-    here = Path.cwd()
+    here = directory or Path.cwd()
     root = next((one for one in (here, *here.parents) if os.path.exists(one / ".git")), here)
-    return Path(DATA_NAME) if root == here else root / DATA_NAME
+    return Path(DATA_NAME) if root == here and directory is None else root / DATA_NAME
 
 
 def hosts_of(kafka: str, redis: str) -> tuple[str, ...]:
@@ -139,7 +139,7 @@ class Settings(BaseSettings):
     """A TOML file with roles of one's own."""
     parallel: Annotated[int, Field(ge=0, le=MAX_PARALLEL)] = 0
     """Agents that each worker runs at once, if that is more than its role's `concurrency`."""
-    data: Path = Field(default_factory=find_data)
+    data: Path = Field(default_factory=lambda: find_data())
     """The directory of `convoy up`: logs, a local broker's data, and fleet.json, which holds the addresses of
     broker and Redis if CONVOY_KAFKA and CONVOY_REDIS are not set."""
     cache: Path = Field(default_factory=lambda: Path.home() / ".cache" / "codeconvoy")

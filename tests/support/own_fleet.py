@@ -95,7 +95,7 @@ class OwnFleet:
         jars = kafka_jars(jar_cache())
         (cache / jars.name).symlink_to(jars)
         (self.data / "kafka" / "logs").mkdir(parents=True)  # so that Docker is not chosen
-        self._environment = {
+        self.environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith("CONVOY_")},
             "CONVOY_CACHE": str(cache),
             "CONVOY_ROLES": str(roles),
@@ -116,7 +116,7 @@ class OwnFleet:
         return subprocess.run(
             (*_CONVOY, *arguments),
             cwd=self.repo,
-            env=self._environment,
+            env=self.environment,
             capture_output=True,
             text=True,
             timeout=WAIT_SECONDS,
@@ -134,7 +134,7 @@ class OwnFleet:
             process = subprocess.Popen(
                 (*_CONVOY, "run", "--verbose", str(file)),
                 cwd=self.repo,
-                env=self._environment,
+                env=self.environment,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

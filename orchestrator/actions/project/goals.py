@@ -6,9 +6,10 @@ from pathlib import Path
 
 import msgspec
 
-from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
 from codeconvoy.orchestrator.actions.project.working_tree import WorkingTree, find_root, start_folder
 from codeconvoy.orchestrator.fleet.wording import counted
+from codeconvoy.orchestrator.job_file.campaigns import as_campaign
 from codeconvoy.orchestrator.job_file.loading import spec_of_goals
 from codeconvoy.orchestrator.job_file.plans import to_be_planned
 from codeconvoy.schemas.errors import BadInput
@@ -35,13 +36,21 @@ class StartingPoint:
         return Path(self.repository, self.directory)
 
 
-def find_start(cache: Path, ref: str, warn: Warn, *, include_uncommitted: bool) -> StartingPoint:
-    """Return the repository around the current folder, and warn of what a job there will not see.
+def read_project(
+    here: Path, cache: Path, warn: Warn, *, include_uncommitted: bool
+) -> tuple[Path | None, StartingPoint, JobDefaults]:
+    """Return the nearest convoy.toml of a folder, where a job there starts, and that job's defaults."""
+    start = find_start(here, cache, "HEAD", warn, include_uncommitted=include_uncommitted)
+    file, defaults = find_defaults(here, find_root(here))
+    return file, start, defaults.moved(file.parent if file else here, start.path)
+
+
+def find_start(here: Path, cache: Path, ref: str, warn: Warn, *, include_uncommitted: bool) -> StartingPoint:
+    """Return the repository around a folder, and warn of what a job there will not see.
 
     Raises:
         BadInput: there is no repository with a commit, or the changes can't be included.
     """
-    here = Path.cwd()
     root = find_root(here)
     ref = choose_ref(str(root), ref, cache, warn, include_uncommitted=include_uncommitted)
     directory = start_folder(open_source(str(root), ref, cache), here.relative_to(root))
@@ -102,8 +111,22 @@ def job_of_goals(
     *,
     workspace: str = "",
     plan: bool = False,
+    until: str | None = None,
 ) -> JobSpec:
-    """Return the job that gives each goal an agent or, with `plan`, has the first agent split the goal."""
+    """Return the job that gives each goal an agent or, with `plan`, has the first agent split the goal.
+
+    With `until`, it is a campaign with that finder.
+
+    Raises:
+        BadInput: there is no goal or no agent, or the goals don't fit.
+    """
+    check_goal_texts(goals)
+    if until is not None:
+        check_campaign(goals, until, "--plan" * plan)
+    if not goals:
+        raise BadInput("goals", "there is none", "Give each agent something to do")
+    if not chosen.agents:
+        raise BadInput("agent", "no agent is named", "Name one, or run `convoy init`")
     spec = spec_of_goals(
         Path(start.repository),
         goals,
@@ -115,6 +138,8 @@ def job_of_goals(
     )
     if plan:
         spec = to_be_planned(spec, chosen.agents)
+    if until:
+        spec = as_campaign(spec, until, chosen.agents)
     return msgspec.structs.replace(
         spec,
         ref=start.ref,
@@ -126,3 +151,24 @@ def job_of_goals(
         services=chosen.services,
         hooks=chosen.hooks,
     )
+
+
+def check_campaign(goals: Sequence[str], until: str, other_source: str = "") -> None:
+    """Refuse what does not fit a campaign. `other_source` is a given option that makes tasks, too."""
+    if not until:
+        raise BadInput("--until", "it is empty", "Give a command that lists problems, such as `ruff check`")
+    if other_source:
+        remedy = f"Leave out {other_source}, or --until"
+        raise BadInput(other_source, "a campaign's tasks come from its finder", remedy)
+    if len(goals) != 1:
+        remedy = 'Quote the command and the goal: convoy run --until "mypy src" "Add the missing types"'
+        raise BadInput("GOAL", f"a campaign has one goal, not {len(goals)}", remedy)
+
+
+def check_goal_texts(goals: Sequence[str]) -> None:
+    """Refuse a goal that is empty, or is no text."""
+    for goal in goals:
+        if not isinstance(goal, str):
+            raise BadInput("GOAL", f"a {type(goal).__name__} is no text", "Pass each goal as an argument")
+        if not goal.strip():
+            raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")

@@ -14,7 +14,7 @@ from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn
 
 from codeconvoy.orchestrator.hosting.local.maven_repositories import MavenRepositories, find_repositories
-from codeconvoy.orchestrator.hosting.local.pinned_jars import Jar, read_intact
+from codeconvoy.orchestrator.hosting.local.pinned_jars import SHOWS_DOWNLOADS, Jar, read_intact
 from codeconvoy.schemas.errors import Unavailable
 
 ATTEMPTS = 3
@@ -28,7 +28,8 @@ class _WrongContent(Exception):
 def fetch_all(jars: Sequence[Jar], directory: Path) -> None:
     """Put these jars into a directory, and show the progress."""
     repositories = find_repositories(os.environ)
-    console, total = Console(stderr=True, highlight=False, markup=False), sum(jar.size for jar in jars)
+    console = Console(stderr=True, highlight=False, markup=False, quiet=not SHOWS_DOWNLOADS.get())
+    total = sum(jar.size for jar in jars)
     console.print(f"Fetching Apache Kafka ({total / 1e6:.1f} MB) into {directory}", soft_wrap=True)
     columns = (BarColumn(), DownloadColumn(), TimeRemainingColumn())
     with (

@@ -12,7 +12,7 @@ from enum import Enum, auto
 
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.submit import Preview, submit, workspace_of
+from codeconvoy.orchestrator.actions.submit import Preview, preview, submit, workspace_of
 from codeconvoy.orchestrator.fleet.connection import (
     check_partitions,
     connect,
@@ -35,12 +35,13 @@ from codeconvoy.orchestrator.hosting.local.leases import (
 from codeconvoy.orchestrator.hosting.local.outages import printing_outages, read_patiently
 from codeconvoy.orchestrator.hosting.processes.access import SUBMITTER, prepare_topics
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
+from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.budget import limits_money
-from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.workers.agents.coding.subscriptions import NOTICE
+from codeconvoy.workers.agents.coding.subscriptions import NOTICE, warn_of_login
 
 MOCK_WARNING = (
     "Warning: this job runs on a mock broker, which forgets everything when it stops. "
@@ -67,7 +68,29 @@ class StartedJob:
     fleet: FleetKind
 
 
-def start_job(settings: Settings, looked: Preview, say: Say, *, lingers: bool = True) -> StartedJob:
+def preview_here(settings: Settings, job: JobSpec, say: Say, *, runs_here: bool = False) -> Preview:
+    """Preview a job, and report warnings. If it `runs_here`, this machine must be able to run its roles."""
+    from codeconvoy.workers.roles.factory import check_declared  # imports all agents
+
+    known = roles_of(settings)
+    looked = preview(job, known, settings.cache)
+    for warning in accept_warnings(looked.spec):
+        say(f"Warning: {warning}")
+    credentials = credentials_of(settings, known, os.environ)
+    for name in roles_asked(looked.spec):
+        warn_of_login(known[name])
+        try:
+            check_declared(known[name], credentials)
+        except BadInput as bad:
+            if runs_here:
+                raise
+            say(f"Note: role {name} can't run on this machine, so its tasks wait for another worker: {bad}")
+    return looked
+
+
+def start_job(
+    settings: Settings, looked: Preview, say: Say, *, lingers: bool = True, key: str = ""
+) -> StartedJob:
     """Submit a job that goes on without this process. If no fleet runs, one is started.
 
     This blocks until the job is accepted, so call it in a thread if an event loop runs. The workers get the
@@ -78,6 +101,7 @@ def start_job(settings: Settings, looked: Preview, say: Say, *, lingers: bool = 
         looked: the job, from `actions.submit.preview`.
         say: is called with each note, also from other threads.
         lingers: a fleet on demand stays for CONVOY_LINGER_SECONDS after the job's end.
+        key: as for `actions.submit.submit`.
 
     Raises:
         BadInput: the job is refused, or one of its roles can't run on this machine.
@@ -91,7 +115,7 @@ def start_job(settings: Settings, looked: Preview, say: Say, *, lingers: bool = 
 
     async def start(kind: FleetKind) -> StartedJob:
         async with connect(settings, os.environ) as fleet:
-            job_id = await submit_job(fleet, looked, say, is_starting=kind is not FleetKind.STANDING)
+            job_id = await submit_job(fleet, looked, say, is_starting=kind is not FleetKind.STANDING, key=key)
             await asyncio.to_thread(detach, job_id)
             return StartedJob(job_id, await workspace_of(fleet, looked, job_id), kind)
 
@@ -102,6 +126,15 @@ def start_job(settings: Settings, looked: Preview, say: Say, *, lingers: bool = 
         _redis_errors(),
     ):
         return asyncio.run(start(kind))
+
+
+def keep_working(settings: Settings, job_id: str, spec: JobSpec, say: Say) -> None:
+    """Let a job that is open go on without this process. Blocks and raises as `start_job` does."""
+    with (
+        fleet_for_job(settings, roles_asked(spec), spec.parallel, say, lingers=True),
+        lease(settings, (), say, job_id, lingers=True),
+    ):
+        pass
 
 
 @contextmanager
@@ -160,13 +193,15 @@ def check_outdated(outdated: Collection[str], say: Say, *, is_strict: bool) -> N
         say(f"Warning: another job is using the fleet's workers, so they keep their {', '.join(shown)}")
 
 
-async def submit_job(fleet: Fleet, looked: Preview, say: Say, *, is_starting: bool = False) -> str:
+async def submit_job(
+    fleet: Fleet, looked: Preview, say: Say, *, is_starting: bool = False, key: str = ""
+) -> str:
     """Name the model servers of a job, submit it, and return its id. Raises as `actions.submit.submit`."""
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
     async for line in server_lines(fleet, looked.spec, is_own_fleet=is_starting):
         say(line)
-    return await submit(fleet, looked.submitted, is_starting=is_starting)
+    return await submit(fleet, looked.submitted, is_starting=is_starting, key=key)
 
 
 async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = False) -> AsyncIterator[str]:

@@ -18,7 +18,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO
 
@@ -31,7 +31,7 @@ from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_lock
 from codeconvoy.orchestrator.hosting.local.fingerprints import fleet_fingerprint, process_fingerprints
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
-from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS
+from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.workers.disk_space import find_full_disk
@@ -195,6 +195,19 @@ def lease(
             raise kind("fleet", *_why_it_ended(_log(settings.data)))
         wait.pause()  # another fleet is starting or stopping
     yield None
+
+
+@contextmanager
+def stored_lease(settings: Settings, say: Say, *, writes: bool, lingers: bool) -> Iterator[LeaseGrant | None]:
+    """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
+
+    If the caller `writes`, jobs advance and branches are published.
+    """
+    components = (*FOLDS, *SERVICE_ROLES) if writes else READERS
+    with (
+        lease(settings, components, say, lingers=lingers) if has_history(settings) else nullcontext() as grant
+    ):
+        yield grant
 
 
 @contextmanager

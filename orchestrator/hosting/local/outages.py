@@ -129,7 +129,7 @@ def printing_outages(settings: Settings, say: Callable[[str], None]) -> Abstract
     return OutageNotes(settings.data, settings.written_folders, say).printing()
 
 
-async def read_patiently(read: Callable[[], Awaitable[T]]) -> T:
+async def read_patiently(read: Callable[[], Awaitable[T]], settings: Settings | None = None) -> T:
     """Read from Redis. On a fleet that supervises it, wait until it is back and its contents are rebuilt.
 
     Raises:
@@ -140,7 +140,7 @@ async def read_patiently(read: Callable[[], Awaitable[T]]) -> T:
         try:
             return await read()
         except (RedisError, Unavailable):
-            settings = load_settings()
+            settings = settings or load_settings()
             tries = 0 if is_disturbed(settings) else tries + 1
             if REDIS not in outages_of(settings) or tries >= TRIES:
                 raise

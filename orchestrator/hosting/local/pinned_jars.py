@@ -1,9 +1,13 @@
 """A jar that is pinned by its hash."""
 
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
+
+SHOWS_DOWNLOADS = ContextVar("shows_downloads", default=True)
+"""Whether the present thread may print to stderr. In a program that uses the client, it may not."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,11 +24,9 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.hosting.local.leases import has_history, lease
+from codeconvoy.orchestrator.hosting.local.leases import stored_lease
 from codeconvoy.orchestrator.hosting.local.outages import printing_outages
-from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.state import SERVICE_ROLES
 
 T = TypeVar("T")
 
@@ -123,16 +121,13 @@ def is_attended() -> bool:
 
 @contextmanager
 def stored_fleet(*, writes: bool = False, may_linger: bool = True) -> Iterator[None]:
-    """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
+    """Hold a `stored_lease` on the fleet of this directory.
 
     Args:
         writes: the command needs jobs to advance and branches to be published.
         may_linger: at a terminal, the fleet stays for the next command.
     """
-    settings = load_settings()
-    components = (*FOLDS, *SERVICE_ROLES) if writes else READERS
-    lingers = may_linger and is_attended()
-    with lease(settings, components, print_note, lingers=lingers) if has_history(settings) else nullcontext():
+    with stored_lease(load_settings(), print_note, writes=writes, lingers=may_linger and is_attended()):
         yield
 
 

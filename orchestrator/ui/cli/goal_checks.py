@@ -5,6 +5,7 @@ import re
 import shlex
 from collections.abc import Sequence
 
+from codeconvoy.orchestrator.actions.project.goals import check_goal_texts
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.ui.cli.command_table import EVERYDAY
 from codeconvoy.schemas.errors import BadInput
@@ -67,9 +68,8 @@ def check_goals(goals: Sequence[str]) -> None:
     Raises:
         BadInput: one is empty, or is a job file, a number or the name of a command.
     """
+    check_goal_texts(goals)
     for goal in goals:
-        if not goal.strip():
-            raise BadInput("GOAL", "one of the goals is empty", "Give each agent something to do")
         if is_job_file(goal):
             remedy = "Leave out --agent: the job file names the roles"
             raise BadInput("GOAL", f"{goal!r} is a file, not a goal", remedy)

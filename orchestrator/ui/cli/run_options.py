@@ -11,8 +11,11 @@ import msgspec
 import typer
 
 from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
-from codeconvoy.orchestrator.actions.project.goals import choose_ref, job_of_goals
-from codeconvoy.orchestrator.job_file.campaigns import as_campaign
+from codeconvoy.orchestrator.actions.project.goals import (
+    check_campaign,
+    choose_ref,
+    job_of_goals,
+)
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.ui.cli.arguments import (
     AgentOption,
@@ -159,7 +162,9 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         BadInput: the arguments are neither goals for an agent nor one job file.
     """
     if options.until is not None:
-        _check_campaign(arguments, options)
+        check_campaign(
+            arguments, options.until, "--plan" if options.plan else "--issue" * bool(options.issue)
+        )
     if not (arguments or options.issue):
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     check_quotes(arguments)
@@ -190,17 +195,6 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
 def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
     """Return whether the arguments of `convoy run` are meant as goals, and not as a job file."""
     return bool(options.agent) or not any(map(_is_meant_as_file, arguments))
-
-
-def _check_campaign(goals: Sequence[str], options: RunOptions) -> None:
-    if not options.until:
-        raise BadInput("--until", "it is empty", "Give a command that lists problems, such as `ruff check`")
-    if options.plan or options.issue:
-        other = "--plan" if options.plan else "--issue"
-        raise BadInput(other, "a campaign's tasks come from its finder", f"Leave out {other}, or --until")
-    if len(goals) != 1:
-        remedy = 'Quote the command and the goal: convoy run --until "mypy src" "Add the missing types"'
-        raise BadInput("GOAL", f"a campaign has one goal, not {len(goals)}", remedy)
 
 
 def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
@@ -270,9 +264,9 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
             start.repository, options.issue, options.pull_request.remote, options.trust or (), cache
         )
     goals = (*goals, *issues.values())
-    spec = job_of_goals(start, chosen, goals, workspace=options.workspace, plan=options.plan)
-    if options.until:
-        spec = as_campaign(spec, options.until, chosen.agents)
+    spec = job_of_goals(
+        start, chosen, goals, workspace=options.workspace, plan=options.plan, until=options.until
+    )
     return _with_issues(msgspec.structs.replace(spec, pull_request=pull_request), tuple(issues))
 
 

@@ -1,20 +1,17 @@
 """Submits a job from a terminal, on a fleet that is started for it if none is running."""
 
-import os
 from collections.abc import Awaitable, Callable
 
 import typer
 from msgspec.structs import replace
 from rich.console import Console
 
-from codeconvoy.orchestrator.actions.submit import Preview, preview, workspace_of
-from codeconvoy.orchestrator.fleet.connection import credentials_of, roles_of
+from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, start_job, submit_job
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, preview_here, start_job, submit_job
 from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
-from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.ui.cli.boards import board_of_run
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -30,11 +27,9 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
 from codeconvoy.orchestrator.ui.cli.own_fleet import running_fleet
 from codeconvoy.orchestrator.ui.cli.watching import exit_with, show_to_end
-from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.workers.agents.coding.subscriptions import warn_of_login
 
 _START_UNCHECKED = "Start the agents anyway, and land their changes unchecked until the check passes?"
 
@@ -115,28 +110,9 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
 
 
 def checked_preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
-    """Preview a job, and print warnings. If it `runs_here`, this machine must be able to run its roles."""
-    from codeconvoy.workers.roles.factory import check_declared  # imports all agents
-
-    settings = load_settings()
-    known = roles_of(settings)
+    """Call `preview_here` for a job that is started from this terminal, and print its warnings."""
     job = replace(job, human=replace(job.human, at_terminal=is_interactive()))
-    looked = preview(job, known, settings.cache)
-    for warning in accept_warnings(looked.spec):
-        stderr().print(f"Warning: {plain(warning)}", soft_wrap=True)
-    credentials = credentials_of(settings, known, os.environ)
-    for name in roles_asked(looked.spec):
-        warn_of_login(known[name])
-        try:
-            check_declared(known[name], credentials)
-        except BadInput as bad:
-            if runs_here:
-                raise
-            stderr().print(
-                f"Note: role {name} can't run on this machine, so its tasks wait for another worker: "
-                f"{plain(bad.field)}: {plain(bad.reason)}. {plain(bad.remedy)}"
-            )
-    return looked
+    return preview_here(load_settings(), job, print_note, runs_here=runs_here)
 
 
 def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: str) -> None:

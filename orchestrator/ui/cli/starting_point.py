@@ -12,7 +12,7 @@ from codeconvoy.orchestrator.ui.cli.common import print_note, stderr
 
 def starting_point(cache: Path, ref: str = "HEAD", *, include_uncommitted: bool) -> StartingPoint:
     """Call `find_start`, and print its warnings."""
-    return find_start(cache, ref, print_note, include_uncommitted=include_uncommitted)
+    return find_start(Path.cwd(), cache, ref, print_note, include_uncommitted=include_uncommitted)
 
 
 def project_defaults() -> tuple[Path, JobDefaults]:

@@ -10,9 +10,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
-from codeconvoy.orchestrator.actions.project.goals import StartingPoint, Warn, find_start, job_of_goals
-from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.actions.project.goals import job_of_goals, read_project
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
 from codeconvoy.orchestrator.ui.board.forms import Form
@@ -32,7 +30,9 @@ async def show(visit: Visit) -> PageView:
     fleet, warnings = visit.fleet, list[str]()
     values: Mapping[str, Any]
     try:
-        file, start, defaults = await asyncio.to_thread(_read_project, fleet, warnings.append, False)
+        file, start, defaults = await asyncio.to_thread(
+            read_project, Path.cwd(), fleet.cache, warnings.append, include_uncommitted=False
+        )
     except BadInput as bad:
         values = {"obstacle": str(bad)}
     else:
@@ -65,12 +65,10 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
         BadInput: a field is wrong, or there is no repository.
     """
     goals = [goal.strip() for goal in _SEPARATOR.split(form.text("goals")) if goal.strip()]
-    if not goals:
-        raise BadInput("goals", "there is none", "Give each agent something to do")
     if not (agents := tuple(form.fields.get("agent", ()))):
         raise BadInput("agents", "none is chosen", "Choose at least one")
-    _, start, defaults = _read_project(
-        fleet, lambda warning: None, form.has("uncommitted")
+    _, start, defaults = read_project(
+        Path.cwd(), fleet.cache, lambda warning: None, include_uncommitted=form.has("uncommitted")
     )  # the form has warned
     # The form shows a command without its secrets, so an unchanged one is taken from the file.
     commands = {
@@ -83,12 +81,3 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
     reviewers = tuple(form.fields.get("reviewer", ()))
     accept = AcceptSpec(reviewers=reviewers, arbiter=PERSON if len(reviewers) > 1 else "")
     return replace(job_of_goals(start, chosen, goals, plan=form.has("plan")), accept=accept)
-
-
-def _read_project(
-    fleet: Fleet, warn: Warn, include_uncommitted: bool
-) -> tuple[Path | None, StartingPoint, JobDefaults]:
-    here = Path.cwd()
-    start = find_start(fleet.cache, "HEAD", warn, include_uncommitted=include_uncommitted)
-    file, defaults = find_defaults(here, find_root(here))
-    return file, start, defaults.moved(file.parent if file else here, start.path)

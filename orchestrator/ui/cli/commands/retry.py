@@ -24,7 +24,6 @@ from codeconvoy.orchestrator.ui.cli.common import (
 from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
 from codeconvoy.orchestrator.ui.cli.watching import follow, watch_job
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
-from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
 
@@ -117,12 +116,6 @@ async def _plan(fleet: Fleet, wanted: str, budget: float | None) -> Retried:
         BadInput: there is no such job, or a running one would need another budget.
     """
     retried = await retry(fleet, await find_job(fleet.jobs(), wanted), budget)
-    job = retried.job
-    if job.ended or job.spec is None:
-        return retried
-    if job.ends_as is not None:
-        return await retry(fleet, await _wait_for_end(fleet, job), budget)
-    if budget not in (None, job.spec.budget.usd):
-        remedy = f"Leave out --budget, or first run: convoy cancel {job.job_id}"
-        raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", remedy)
+    if retried.is_ending:
+        return await retry(fleet, await _wait_for_end(fleet, retried.job), budget)
     return retried

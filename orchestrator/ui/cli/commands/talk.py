@@ -6,8 +6,7 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.tell import add_rule, tell
-from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.actions.tell import tell, tell_if_job
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
@@ -24,7 +23,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
-from codeconvoy.orchestrator.views.lookup import default_recipient, find_job_or_task
+from codeconvoy.orchestrator.views.lookup import default_recipient
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
 
@@ -108,7 +107,7 @@ def _send(
         if given is None:
             task = with_fleet(lambda fleet: default_recipient(fleet.jobs(), text, is_answer=is_answer))
         if not is_answer and (
-            ruled := with_fleet(partial(_add_rule, wanted=task, text=text, budget=budget), writes=True)
+            ruled := with_fleet(partial(tell_if_job, wanted=task, text=text, usd=budget), writes=True)
         ):
             _show_rule(ruled, output, is_verbose=is_verbose, was_down=was_down)
             return
@@ -125,16 +124,6 @@ def _send(
             print_json({"job_id": told.taken_by, "task_id": task_id})
         else:
             stdout().print(f"Sent. Follow the agent: convoy task show {task_id[:SHORT_ID]} --follow")
-
-
-async def _add_rule(fleet: Fleet, wanted: str, text: str, budget: float | None) -> JobState | None:
-    """Add a rule if `wanted` names a job, and return the job that has taken it."""
-    job, task = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
-    if task is not None:
-        return None
-    if budget is not None:
-        raise BadInput("--budget", "a rule starts no job", "Leave it out")
-    return await add_rule(fleet, job, text)
 
 
 def _show_rule(job: JobState, output: Output, *, is_verbose: bool, was_down: bool) -> None:

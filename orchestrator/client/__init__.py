@@ -1,0 +1,29 @@
+"""The Python client: hands work to a fleet, follows it, and reads its result."""
+
+import logging
+
+from codeconvoy.orchestrator.client.asynchronous import AsyncClient
+from codeconvoy.orchestrator.client.synchronous import Client
+from codeconvoy.orchestrator.views.goals import GoalState
+from codeconvoy.orchestrator.views.job_report import GoalReport, JobEvent, JobReport, OpenQuestion
+from codeconvoy.orchestrator.views.job_result import JobDiff
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.schemas.job_facts import JobStatus
+
+__all__ = [
+    "AsyncClient",
+    "BadInput",
+    "Client",
+    "ConvoyError",
+    "GoalReport",
+    "GoalState",
+    "JobDiff",
+    "JobEvent",
+    "JobReport",
+    "JobStatus",
+    "OpenQuestion",
+    "Unavailable",
+]
+
+# Without any handler, Python prints warnings, such as the Kafka client's, to the program's stderr.
+logging.getLogger("codeconvoy").addHandler(logging.NullHandler())

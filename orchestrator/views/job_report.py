@@ -1,0 +1,154 @@
+"""A job as plain values, for programs and for agents that have handed work to the fleet."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from codeconvoy.orchestrator.views.campaign import CampaignView
+from codeconvoy.orchestrator.views.conflicts import awaits_resolution
+from codeconvoy.orchestrator.views.decisions import OpenDecision
+from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
+from codeconvoy.schemas.findings import describe_findings
+from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job_facts import JobStatus
+
+
+@dataclass(frozen=True, slots=True)
+class GoalReport:
+    """One goal of a job."""
+
+    task_id: str
+    """The id that `tell`, `cancel` and `retry` take; empty until the job has created the task."""
+    title: str
+    state: GoalState
+    reason: str
+    """A phrase that includes the state, such as `landed, 2 files`."""
+    answer: str
+    """The agent's final message, if that answers the goal or explains why nothing was edited."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenQuestion:
+    """A question of an agent that has no answer."""
+
+    task_id: str
+    number: int
+    text: str
+    preamble: str
+    """What the agent wrote before it."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobReport:
+    """A job at one moment. Its texts may come from agents, and are not escaped."""
+
+    job_id: str
+    title: str
+    status: JobStatus
+    has_ended: bool
+    reason: str
+    """Why it has ended or is paused."""
+    branch: str
+    usd: float
+    files: tuple[str, ...]
+    """The files that its agents have changed."""
+    goals: tuple[GoalReport, ...]
+    questions: tuple[OpenQuestion, ...]
+    decisions: tuple[OpenDecision, ...]
+    """The split votes that wait for a person."""
+    conflicts: tuple[str, ...]
+    """The ids of the tasks whose conflicts wait for a person."""
+    campaign: CampaignView | None
+    warnings: tuple[str, ...]
+    """Weakened tests, undone work of others, a check that failed from the start, and causes of delays."""
+
+    @property
+    def has_succeeded(self) -> bool:
+        """Whether the job has ended, and all of its work is on its branch."""
+        return self.status is JobStatus.SUCCEEDED
+
+    @property
+    def requests(self) -> frozenset[str]:
+        """A name for each thing that waits for a person: a question, a vote, a conflict, or the pilot."""
+        has_pilot = self.campaign is not None and self.campaign.pilot is Pilot.WAITING
+        return frozenset(
+            (
+                *(f"question {one.task_id} {one.number}" for one in self.questions),
+                *(f"vote {one.task_id}" for one in self.decisions),
+                *(f"conflict {task_id}" for task_id in self.conflicts),
+                *[f"pilot {self.job_id}"] * has_pilot,
+            )
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class JobEvent:
+    """A change of a goal or, without one, of the job's status, its requests or its count of problems."""
+
+    job: JobReport
+    goal: GoalReport | None = None
+
+    def __str__(self) -> str:
+        if self.goal is not None:
+            return f"{short_goal(self.goal.title)}: {self.goal.reason}"
+        job, campaign = self.job, self.job.campaign
+        count = f", {campaign.left} problems left" if campaign and campaign.is_counted else ""
+        return (
+            f"job {job.status}{count}"
+            + ", needs you" * bool(job.requests)
+            + f": {job.reason}" * bool(job.reason)
+        )
+
+
+def report_of(view: JobView, now: int) -> JobReport:
+    """Return the report of a job. `now` is in milliseconds since the epoch."""
+    job = view.job
+    return JobReport(
+        job_id=job.job_id,
+        title=job_title(job),
+        status=job.status,
+        has_ended=job.ended,
+        reason=job.reason or job.pause_reason(now),
+        branch=view.branch,
+        usd=job_cost(job, job.usd),
+        files=tuple(sorted(set().union(*view.files_changed.values()))),
+        goals=tuple(map(_goal_report, goals_of(view))),
+        questions=tuple(
+            OpenQuestion(task_id, one.number, one.text, one.preamble)
+            for task_id, one in view.questions.items()
+        ),
+        decisions=tuple(view.decisions),
+        conflicts=tuple(task_id for task_id, state in job.tasks.items() if awaits_resolution(state)),
+        campaign=view.campaign,
+        warnings=tuple(_warnings(view)),
+    )
+
+
+def events_between(before: JobReport | None, after: JobReport) -> Iterator[JobEvent]:
+    """Yield what has changed between two reports of a job. The job's own event comes last."""
+    known = set(before.goals if before else ())
+    yield from (JobEvent(after, goal) for goal in after.goals if goal.task_id and goal not in known)
+    if before is None or (str(JobEvent(before)), before.requests) != (str(JobEvent(after)), after.requests):
+        yield JobEvent(after)
+
+
+def _goal_report(goal: GoalView) -> GoalReport:
+    answer = next((task.answer for task in goal.authors if task.answer), "")
+    return GoalReport(goal.task_id, goal.title, goal.state, goal.reason, answer)
+
+
+def _warnings(view: JobView) -> Iterator[str]:
+    for state in view.weakening_tasks:
+        findings = "; ".join(describe_findings(state.weakened_tests))
+        yield f"“{subject_of(state.task)}” has weakened tests: {findings}"
+    for state, overlap in view.overlaps:
+        if overlap.is_undone:
+            yield f"“{subject_of(state.task)}” has undone the work of others in {describe_overlap(overlap)}"
+    if (found := preflight_of(view.job)) is not None and not found.passed:
+        yield f"preflight: {found.reason}"
+    yield from view.warnings
+    if view.job.status is not JobStatus.SUCCEEDED:
+        yield from map(str, view.troubles)

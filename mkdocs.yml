@@ -57,6 +57,7 @@ nav:
           - guides/models.md
           - guides/clouds.md
           - guides/extending.md
+          - guides/mcp.md
           - guides/python.md
           - guides/submitting.md
       - Operate:

@@ -1,8 +1,20 @@
-"""Names the way to run codeconvoy on macOS and Windows, which have no sandbox."""
+"""Tells where this process runs: in a sandbox, or on macOS or Windows, which have none."""
 
+import os
 import sys
 
 from codeconvoy.schemas.errors import Unavailable
+
+LIBRARY_INSIDE = "/codeconvoy"
+"""The folder in which a sandbox has the files that codeconvoy gives it."""
+
+
+def is_in_sandbox() -> bool:
+    """Return whether this process runs in our sandbox. Agents may clear variables, but not mounts."""
+    try:
+        return os.path.samefile("/etc/passwd", f"{LIBRARY_INSIDE}/passwd")
+    except OSError:
+        return False
 
 
 def container_remedy() -> str:

@@ -92,6 +92,19 @@ def results(asked: Asked) -> int:
     return sum(map(_is_result, _items(asked)))
 
 
+def last_result(asked: Asked) -> str:
+    """Return the text of the last tool's result."""
+
+    def texts(value: Any) -> Iterator[str]:
+        if isinstance(value, str):
+            yield value
+        for part in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+            yield from texts(part)
+
+    text = "\n".join(texts([item for item in _items(asked) if _is_result(item)][-1]))
+    return text.replace('\\"', '"')  # Codex's scripts print a result as JSON
+
+
 def _in_words(asked: Asked, wanted: str) -> str:
     """The last edit as Aider takes it. Others ask so for a title."""
     edits = [found for found in _STEP.finditer(wanted) if found["path"]]

@@ -13,7 +13,7 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from codeconvoy.workers.isolation.sandbox.bubblewrap import LIBRARY_INSIDE
+from codeconvoy.workers.operating_system import LIBRARY_INSIDE
 from tests.support.needs import NEEDS, OUTSIDE
 
 BASIC_TOOLS = """

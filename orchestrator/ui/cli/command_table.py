@@ -85,6 +85,7 @@ COMMANDS: Mapping[str, Command | Group] = {
     "status": Command("status", "status", HelpSection.START),
     "down": Command("status", "down", HelpSection.START),
     "board": Command("board", "board", HelpSection.START),
+    "mcp": Command("mcp", "mcp", HelpSection.START),
     "plan": Command("plan", "plan", HelpSection.START),
     "retry": Command("retry", "retry_job", HelpSection.JOBS),
     "tasks": Command("tasks", "tasks", HelpSection.JOBS),

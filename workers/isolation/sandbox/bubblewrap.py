@@ -9,9 +9,8 @@ from codeconvoy.workers.isolation.sandbox.launcher import plan as places
 from codeconvoy.workers.isolation.sandbox.launcher.plan import STAGE
 from codeconvoy.workers.isolation.toolchains.programs import SYSTEM, matching
 from codeconvoy.workers.isolation.toolchains.toolchains import Toolchains
+from codeconvoy.workers.operating_system import LIBRARY_INSIDE
 
-LIBRARY_INSIDE = "/codeconvoy"
-"""The directory of the test reporter inside a sandbox."""
 _INSIDE = {
     places.SHARED_MEMORY: "/dev/shm",
     places.TEMPORARY: "/tmp",

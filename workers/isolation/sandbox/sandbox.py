@@ -28,7 +28,6 @@ from codeconvoy.workers.isolation.sandbox import cgroups, seccomp
 from codeconvoy.workers.isolation.sandbox.bubblewrap import (
     ACCOUNTS,
     EMPTY,
-    LIBRARY_INSIDE,
     bubblewrap_arguments,
     environment_of,
     inside,
@@ -44,7 +43,7 @@ from codeconvoy.workers.isolation.sandbox.policy import STRICT, SandboxPolicy
 from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory
 from codeconvoy.workers.isolation.sandbox.session import PipeEnd, Session
 from codeconvoy.workers.isolation.toolchains.shared_files import place_files
-from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.operating_system import LIBRARY_INSIDE, require_linux
 
 _PROBE_SECONDS = 120.0
 _REMEDY = "See docs/design/security.md, or start the worker with CONVOY_UNSANDBOXED=true"

@@ -1,0 +1,84 @@
+"""Decides what an agent may start and continue in the name of its user."""
+
+import math
+from collections.abc import Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME
+from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.views.lookup import latest_retry, latest_task, related_jobs
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job.campaign.progress import Pilot
+from codeconvoy.schemas.job.cost import job_cost
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_spec import JobSpec
+
+PILOT_TASKS = 3
+LEAST_USD = 0.01
+
+
+def delegated_job(spec: JobSpec, usd: float | None, *, is_sandboxed: bool) -> JobSpec:
+    """Return a job that has the defaults of convoy.toml as an agent may start it, with a budget of `usd`.
+
+    A finder can do nothing that the agent of a goal can't, as long as both run in the sandbox. But it decides
+    how much work there is, so a person approves a pilot.
+
+    Raises:
+        BadInput: the budget is above the project's, or a finder would run without a sandbox.
+    """
+    limit = spec.budget.usd
+    if usd is not None and not LEAST_USD <= usd <= (limit or math.inf):
+        allowed = f"{FILE_NAME} allows up to {dollars(limit)}" if limit else "it must be positive"
+        raise BadInput("budget", f"{usd:g} is out of range: {allowed}", "Leave it out, or ask the user")
+    if spec.until and not is_sandboxed:
+        remedy = "Ask the user to start the campaign: convoy run --until"
+        raise BadInput("until", "CONVOY_UNSANDBOXED is set, so the command may run outside a sandbox", remedy)
+    return replace(
+        spec,
+        budget=replace(spec.budget, usd=usd or limit),
+        pilot=PILOT_TASKS if spec.until else 0,
+        human=replace(spec.human, wait_for_answers=True),
+    )
+
+
+def key_of_job(spec: JobSpec, head: str) -> str:
+    """Return a key that is the same for the same work on the commit `head`, whatever its budget."""
+    work = replace(spec, ref=head, budget=replace(spec.budget, usd=0))
+    return ids.derived("delegated", msgspec.json.encode(work).decode())
+
+
+def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobState], limit: float) -> JobSpec:
+    """Return a retry or follow-up of `job` with what is left of the first job's budget, and of `limit`.
+
+    Raises:
+        BadInput: nothing is left, or the retry would skip the approval of a pilot.
+    """
+    short, family = job.job_id[:SHORT_ID], related_jobs(job, jobs)
+    if successor.until and job.campaign.pilot is Pilot.WAITING:
+        reason = f"no person has approved the pilot of job {short}"
+        raise BadInput("job", reason, f"Ask the user to read its diff, and to run: convoy retry {short}")
+    first = family[0].spec.budget.usd if family[0].spec else 0
+    if not (limit := min(filter(None, (first, limit)), default=0)):
+        return successor
+    if running := next((one for one in family if not one.ended), None):
+        reason = f"job {running.job_id} continues the same work, and holds the rest of its budget"
+        raise BadInput("budget", reason, "Wait for that job, and call again")
+    if (left := limit - sum(job_cost(one, one.usd) for one in family)) < LEAST_USD:
+        reason = f"job {short} has spent its {dollars(limit)}, with its retries and follow-ups"
+        raise BadInput("budget", reason, "Only the user can allow more, with `convoy retry` or `convoy tell`")
+    return replace(successor, budget=replace(successor.budget, usd=min(left, successor.budget.usd or left)))
+
+
+def job_with_text(job: JobState, task: TaskState | None, text: str, jobs: Sequence[JobState]) -> str:
+    """Return the id of the job that has this text already, as a rule or as the task's last message."""
+    if task is None:
+        job = latest_retry(job, jobs)
+        return job.job_id if text in job.rule_texts else ""
+    job, task = latest_task(jobs, task.task.task_id)
+    texts = [message.text for message in task.task.messages if not message.is_rule]
+    # Two questions may well get the same answer.
+    return job.job_id if texts[-1:] == [text] and task.question is None else ""

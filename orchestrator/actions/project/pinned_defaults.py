@@ -1,0 +1,34 @@
+"""Holds on to a project's convoy.toml, for a caller that can edit the file but may not change the limits."""
+
+from contextlib import suppress
+from pathlib import Path
+
+from codeconvoy.orchestrator.actions.project.defaults import FILE_NAME, JobDefaults, find_defaults
+from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.schemas.errors import BadInput
+
+
+class PinnedDefaults:
+    """The first valid convoy.toml that was found for a folder."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self._first: tuple[Path, JobDefaults] | None = None
+        with suppress(BadInput):  # each later call reports it
+            self.read()
+
+    def read(self) -> tuple[Path, JobDefaults]:
+        """Return the file and its defaults.
+
+        Raises:
+            BadInput: there is none, it is invalid, or it has changed.
+        """
+        file, defaults = find_defaults(self.directory, find_root(self.directory))
+        if file is None:
+            reason = f"{self.directory} has none, so nobody has chosen an agent, a check and a budget"
+            raise BadInput(FILE_NAME, reason, "Ask the user to run `convoy init` in the repository")
+        self._first = self._first or (file, defaults)
+        if self._first != (file, defaults):
+            remedy = "Undo that, or ask the user to read the file and to restart this session"
+            raise BadInput(FILE_NAME, "it has changed since this server first read it", remedy)
+        return self._first

@@ -1,0 +1,37 @@
+"""`convoy mcp`: the server through which Claude Code and Codex hand work to the fleet."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from codeconvoy.orchestrator.fleet.wording import plain
+from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note, stdout
+
+
+def mcp(
+    install: Annotated[
+        bool, typer.Option("--install", help="Add the server and its skill to Claude Code and Codex.")
+    ] = False,
+) -> None:
+    """Let your own coding agent start and follow jobs, as an MCP server on stdin and stdout.
+
+    The agent keeps to the budget and the commands of convoy.toml. Votes and pilots stay with you.
+
+    ```sh
+    convoy mcp --install
+    ```
+    """
+    if install:
+        from codeconvoy.orchestrator.ui.mcp.install import install_plugin
+
+        for line in install_plugin():
+            stdout().print(plain(line), soft_wrap=True)
+        return
+    if is_interactive():
+        print_note(
+            "Waiting for an MCP client on stdin. To set up Claude Code and Codex: convoy mcp --install"
+        )
+    from codeconvoy.orchestrator.ui.mcp.server import make_server  # the SDK is slow to import
+
+    make_server(Path.cwd()).run()

@@ -1,0 +1,115 @@
+"""Carries out the calls of tools, each within the time that an MCP client allows."""
+
+import asyncio
+import json
+import os
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import cached_property
+from typing import Any
+
+from mcp.server.mcpserver.exceptions import ToolError
+
+from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
+from codeconvoy.orchestrator.fleet.connection import find_redactor
+from codeconvoy.orchestrator.ui.mcp.delegate import Delegate
+from codeconvoy.orchestrator.ui.mcp.results import ToolResults
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+
+CALL_SECONDS = 48.0
+"""Older versions of Codex end a call after a minute."""
+WAIT_SECONDS = 40.0
+
+
+class ToolCalls:
+    """The tools of one server."""
+
+    def __init__(self, defaults: PinnedDefaults) -> None:
+        self._defaults, self._results = defaults, ToolResults(find_redactor(os.environ))
+        self._changes: dict[tuple[str, ...], asyncio.Task[Any]] = {}
+        """The changes that are under way, by their calls."""
+
+    @cached_property
+    def _client(self) -> Delegate:
+        return Delegate(self._defaults)
+
+    async def answer(self, work: Callable[["ToolCalls"], Awaitable[object]], began: float) -> str:
+        """Return the result of a call as JSON. `began` is when it arrived, by the event loop's clock.
+
+        Raises:
+            ToolError: it has failed, or takes too long.
+        """
+        try:
+            async with asyncio.timeout_at(began + CALL_SECONDS):
+                return json.dumps(await work(self), ensure_ascii=False)
+        except TimeoutError:
+            raise ToolError(
+                f"The fleet has not answered within {CALL_SECONDS:.0f} s; it may be starting. "
+                "Make the same call again, which pays for nothing twice"
+            ) from None
+        except ConvoyError as error:
+            raise ToolError(self._results.error(error)) from error
+
+    async def start(
+        self, goals: Sequence[str], until: str | None, budget: float | None, include_uncommitted: bool
+    ) -> object:
+        """Launch a job, without waiting for its fleet."""
+        return self._results.launched(await self._client.launch(goals, until, budget, include_uncommitted))
+
+    async def wait(self, job: str) -> object:
+        """Wait for a job, and first for its fleet."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + WAIT_SECONDS
+        if notes := await self._client.wait_for_launch(job, WAIT_SECONDS):
+            return self._results.starting(job, notes)
+        return self._results.job(await self._client.wait(job, deadline - clock()))
+
+    async def status(self, job: str, task: str, offset: int) -> object:
+        """Describe all jobs, one job, or one of its tasks."""
+        if task and not job:
+            raise BadInput("job", "it is missing", "Give the job of that task")
+        if not job:
+            return self._results.jobs(await self._client.jobs(), offset)
+        if notes := await self._client.wait_for_launch(job, 0):
+            return self._results.starting(job, notes)
+        report = await self._client.status(job)
+        return self._results.task(report, task) if task else self._results.job(report, offset)
+
+    async def diff(self, job: str, offset: int) -> object:
+        """Return a part of a job's patch."""
+        if notes := await self._client.wait_for_launch(job, 0):
+            return self._results.starting(job, notes)
+        return self._results.diff(await self._client.diff(job, with_binary=False), offset)
+
+    async def why(self, job: str, path: str, line: int) -> object:
+        """Return the causes of a line."""
+        return self._results.causes(await self._client.why(path, line, job))
+
+    async def tell(self, wanted: str, text: str) -> object:
+        """Send a message, an answer or a rule."""
+        job_id = await self._change(lambda: self._client.tell(wanted, text), "tell", wanted, text)
+        return self._results.continued(job_id)
+
+    async def retry(self, wanted: str) -> object:
+        """Continue a job or a task."""
+        return self._results.continued(
+            await self._change(lambda: self._client.retry(wanted), "retry", wanted)
+        )
+
+    async def cancel(self, wanted: str, reason: str) -> object:
+        """Cancel a job or a task."""
+        return self._results.job(
+            await self._change(lambda: self._client.cancel(wanted, reason), "cancel", wanted)
+        )
+
+    def _change(self, begin: Callable[[], Coroutine[Any, Any, Any]], *call: str) -> Awaitable[Any]:
+        """Run a change to its end, also if its call times out. The same call meanwhile waits for it."""
+
+        def forget(task: asyncio.Task[Any]) -> None:
+            del self._changes[call]
+            if not task.cancelled():
+                task.exception()  # if nobody waits any more, the next try raises the same error
+
+        if call not in self._changes:
+            self._changes[call] = asyncio.create_task(begin())
+            self._changes[call].add_done_callback(forget)
+        return asyncio.shield(self._changes[call])

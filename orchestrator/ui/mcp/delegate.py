@@ -1,0 +1,128 @@
+"""The client of an agent that acts for its user. It applies the rules of `actions/delegation.py`."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from typing_extensions import override
+
+from codeconvoy.orchestrator.actions.delegation import (
+    delegated_job,
+    delegated_successor,
+    job_with_text,
+    key_of_job,
+)
+from codeconvoy.orchestrator.actions.project.goals import find_start, job_of_goals
+from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
+from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.client import AsyncClient, JobReport
+from codeconvoy.orchestrator.client.visits import FleetVisit
+from codeconvoy.orchestrator.hosting.local.job_fleet import preview_here
+from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
+from codeconvoy.orchestrator.ui.mcp.launches import Launches
+from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job_or_task
+from codeconvoy.schemas import ids
+from codeconvoy.schemas.errors import BadInput, ConvoyError
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.workers.git.source import open_source
+
+LAUNCH_SECONDS = 600.0
+
+
+@dataclass(frozen=True, slots=True)
+class Launched:
+    """A job that is on its way to a fleet."""
+
+    job_id: str
+    spec: JobSpec
+    notes: Sequence[str]
+    is_repeated: bool
+
+
+class Delegate(AsyncClient):
+    """A client that keeps to a project's convoy.toml, and changes only the jobs of its repository."""
+
+    def __init__(self, defaults: PinnedDefaults) -> None:
+        super().__init__(defaults.directory)
+        self._defaults, self._launches = defaults, Launches(self._settings.data)
+        self._continuing = asyncio.Lock()
+        """Held while the rest of a budget is handed out."""
+
+    async def launch(
+        self, goals: Sequence[str], until: str | None, budget: float | None, include_uncommitted: bool
+    ) -> Launched:
+        """Check a job, and have another process start it."""
+        settings, notes = self._settings, list[str]()
+
+        def make() -> tuple[JobSpec, str]:
+            file, defaults = self._defaults.read()
+            start = find_start(
+                self._directory, settings.cache, "HEAD", notes.append, include_uncommitted=include_uncommitted
+            )
+            spec = job_of_goals(start, defaults.moved(file.parent, start.path), goals, until=until)
+            spec = delegated_job(spec, budget, is_sandboxed=not settings.unsandboxed)
+            preview_here(settings, spec, notes.append, runs_here=not has_standing_fleet(settings))
+            return spec, key_of_job(spec, open_source(spec.repository, "HEAD", settings.cache).commit)
+
+        spec, key = await asyncio.to_thread(make)
+        job_id = ids.job_id(key.encode(), 0, 0)
+        return Launched(job_id, spec, notes, is_repeated=not self._launches.begin(job_id, spec, key))
+
+    async def wait_for_launch(self, job: str, seconds: float) -> Sequence[str]:
+        """Wait until a fleet has the job. If that takes longer, return the notes of its launch.
+
+        Raises:
+            Unavailable: its launch has failed.
+        """
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + seconds
+        while (launch := self._launches.find(job)) is not None and launch.is_running:
+            if clock() >= deadline:
+                return launch.notes or ["The job is being submitted"]
+            await asyncio.sleep(POLL_SECONDS)
+        if launch is not None and launch.failure is not None:
+            try:  # the job may have been submitted all the same
+                await self.status(job)
+            except ConvoyError:
+                raise launch.failure from None
+        return ()
+
+    @override
+    async def tell(self, task_or_job: str, text: str, *, budget: float | None = None) -> str:
+        await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
+        async with self._continuing, self._visit() as visit:
+            job, task = await self._find_own(visit, task_or_job, prefers_task=True)
+            known = job_with_text(job, task, text, await visit.fleet.jobs().jobs())
+            return known or await super().tell(task_or_job, text, budget=budget)
+
+    @override
+    async def retry(self, task_or_job: str, *, budget: float | None = None) -> str:
+        await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
+        async with self._continuing, self._visit() as visit:
+            await self._find_own(visit, task_or_job)
+            return await super().retry(task_or_job, budget=budget)
+
+    @override
+    async def cancel(self, task_or_job: str, reason: str = "") -> JobReport:
+        await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
+        async with self._visit() as visit:
+            await self._find_own(visit, task_or_job)
+            return await super().cancel(task_or_job, reason)
+
+    @override
+    async def _go_on(
+        self, visit: FleetVisit, job: JobState, successor: JobSpec | None, taken_by: str = ""
+    ) -> str:
+        if successor is not None:
+            limit = self._defaults.read()[1].budget
+            successor = delegated_successor(successor, job, await visit.fleet.jobs().jobs(), limit)
+        return await super()._go_on(visit, job, successor, taken_by)
+
+    async def _find_own(
+        self, visit: FleetVisit, wanted: str, *, prefers_task: bool = False
+    ) -> tuple[JobState, TaskState | None]:
+        job, task = await find_job_or_task(visit.fleet.jobs(), wanted, prefers_task=prefers_task)
+        if job.spec is not None and job.spec.repository != str(find_root(self._directory)):
+            raise BadInput("id", f"job {job.job_id} works on another repository", "Leave it to its user")
+        return job, task

@@ -1,0 +1,83 @@
+"""Adds the plugin to Claude Code and Codex through their own commands, which keep the user's other settings.
+
+Both read the same files. They get a copy that names this Python, since their PATH may lack `convoy`.
+"""
+
+import json
+import os
+import shutil
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings, load_settings
+from codeconvoy.orchestrator.hosting.local.leases import has_fleet
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.excerpts import MAX_REASON_CHARS, last_lines
+from codeconvoy.workers.operating_system import container_remedy
+from codeconvoy.workers.run_program import run_program
+
+SHIPPED = Path(__file__).with_name("plugin")
+PLUGIN = "convoy@codeconvoy"
+_SECONDS = 120.0
+_AGENTS = {"Claude Code": ("claude", "install"), "Codex": ("codex", "add")}
+"""The program of each, and its word for installing a plugin."""
+_OF_THE_SHELL = frozenset({"_", "PWD", "OLDPWD", "SHLVL"})
+
+
+def install_plugin() -> Iterator[str]:
+    """Install or update the plugin for each agent on the PATH, and yield a line about each.
+
+    Raises:
+        Unavailable: there is none, or one has refused. The other one is set up all the same.
+    """
+    programs = {name: shutil.which(program) for name, (program, _) in _AGENTS.items()}
+    if not any(programs.values()):
+        remedy = "Install one of them. For another MCP client, add the command `convoy mcp` to its settings"
+        raise Unavailable("Claude Code and Codex", "neither `claude` nor `codex` is on the PATH", remedy)
+    folder, failures = _write_plugin(), []
+    for name, program in programs.items():
+        if program is None:
+            yield f"{name}: left out, since `{_AGENTS[name][0]}` is not on the PATH"
+        elif failure := _run(program, "marketplace", "add", str(folder)) or _run(
+            program, _AGENTS[name][1], PLUGIN
+        ):
+            failures.append(f"{name}: {failure}")
+        else:
+            yield f"{name}: new sessions have the plugin {PLUGIN}"
+    if failures:
+        raise Unavailable("plugin", "\n".join(failures), "Correct that or update the agent, and try again")
+
+
+def _write_plugin() -> Path:
+    folder = Path(os.environ.get("XDG_DATA_HOME") or Path.home() / ".local" / "share", "codeconvoy", "plugin")
+    in_container = ["container"] if container_remedy() and not has_fleet(load_settings()) else []
+    servers = json.loads((SHIPPED / ".mcp.json").read_bytes())
+    server = servers["mcpServers"]["convoy"]
+    server["command"] = sys.executable
+    server["args"] = ["-P", "-m", "codeconvoy.orchestrator", *in_container, "mcp"]
+    server["env_vars"] = sorted({*server["env_vars"], *_variable_names(os.environ)})
+    try:
+        shutil.copytree(SHIPPED, folder, dirs_exist_ok=True, copy_function=shutil.copyfile)
+        (folder / ".mcp.json").write_text(json.dumps(servers, indent=2) + "\n")
+    except OSError as error:
+        raise Unavailable(
+            "plugin", f"it can't be written to {folder}: {error}", "Set XDG_DATA_HOME"
+        ) from error
+    return folder
+
+
+def _variable_names(environment: Mapping[str, str]) -> Iterator[str]:
+    """Yield the variables that `convoy run` would see here. Codex passes on only those that are named."""
+    yield from environment.keys() - _OF_THE_SHELL
+    yield from (f"{ENV_PREFIX}{name.upper()}" for name in Settings.model_fields)
+
+
+def _run(program: str, *arguments: str) -> str:
+    """Run a subcommand of `plugin`. Return why it has failed; empty if it has not."""
+    try:
+        done = run_program([program, "plugin", *arguments], _SECONDS)
+    except OSError as error:
+        return str(error)
+    printed = last_lines(done.printed.strip(), MAX_REASON_CHARS)
+    return f"`plugin {' '.join(arguments)}` has failed: {printed}" if done.status else ""

@@ -1,0 +1,100 @@
+"""Starts each job from a process of its own, so that it outlives a server that ends while a fleet starts.
+
+That process is this module. It writes notes and errors to a log, whose lock it holds until it ends.
+"""
+
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from codeconvoy.orchestrator.fleet.connection import find_redactor
+from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
+from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, open_lock
+from codeconvoy.orchestrator.hosting.local.job_fleet import preview_here, start_job
+from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
+from codeconvoy.schemas.job_spec import JobSpec
+
+_ACCEPTED = "The fleet has the job."
+_NOTES = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Launch:
+    """The state of a process that starts a job."""
+
+    is_running: bool
+    notes: Sequence[str]
+    """Its last lines."""
+    failure: Unavailable | None
+
+
+class Launches:
+    """The launches of all servers on one fleet's directory."""
+
+    def __init__(self, data: Path) -> None:
+        self._data = data.absolute()
+        self._processes: dict[Path, subprocess.Popen[bytes]] = {}
+
+    def begin(self, job_id: str, spec: JobSpec, key: str) -> bool:
+        """Launch a job, and return whether that is the first time."""
+        earlier = self.find(job_id)
+        if earlier is not None and earlier.is_running:
+            return False
+        # A fleet that has the job ignores it. One whose data was removed needs it again.
+        name = f"{LOGS}/start-{job_id}.log"
+        with open_lock(self._data, name) as log, tempfile.TemporaryFile() as job:
+            lock(log)
+            log.truncate(0)
+            job.write(msgspec.json.encode(spec))
+            job.seek(0)
+            self._processes[self._data / name] = subprocess.Popen(
+                (sys.executable, "-P", "-m", __name__, key),
+                env={**os.environ, "CONVOY_DATA": str(self._data)},
+                stdin=job,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        return earlier is None or earlier.failure is not None
+
+    def find(self, job: str) -> Launch | None:
+        """Return the launch of the only job whose id begins so."""
+        logs = [log for log in (self._data / LOGS).glob("start-*.log") if log.name.startswith(f"start-{job}")]
+        if not job or len(logs) != 1:
+            return None
+        [log] = logs
+        is_running = (log in self._processes and self._processes[log].poll() is None) or is_locked(log)
+        lines = log.read_text(errors="replace").splitlines()
+        failure = None
+        if not is_running and _ACCEPTED not in lines:
+            reason = f"it has not started: {' '.join(lines[-_NOTES:]) or 'its process was killed'}"
+            failure = Unavailable("job", reason, f"Call start again once that is corrected. See {log}")
+        return Launch(is_running, lines[-_NOTES:], failure)
+
+
+def _start(key: str) -> None:
+    redact = find_redactor(os.environ)
+
+    def say(line: str) -> None:
+        os.write(1, f"{redact(line)}\n".encode(errors="replace"))
+
+    try:
+        settings, spec = load_settings(), msgspec.json.decode(sys.stdin.buffer.read(), type=JobSpec)
+        start_job(settings, preview_here(settings, spec, say), say, key=key)
+    except ConvoyError as error:
+        # If the key is taken, the fleet has the same work, with another budget or other uncommitted changes.
+        if not (isinstance(error, BadInput) and error.field == "key"):
+            say(f"Error: {error}")
+            sys.exit(1)
+    say(_ACCEPTED)
+
+
+if __name__ == "__main__":
+    _start(sys.argv[1])

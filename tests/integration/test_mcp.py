@@ -1,0 +1,158 @@
+"""`convoy mcp`, through the SDK's client."""
+
+import asyncio
+import json
+import shlex
+import sys
+
+import mcp
+import pytest
+
+from codeconvoy.orchestrator.client import Client
+from codeconvoy.orchestrator.ui.mcp import calls
+from codeconvoy.orchestrator.ui.mcp.server import make_server
+from tests.support.handed_work import ASKING, DEFAULTS, STUCK, git, project, script_fleet, use_environment
+from tests.support.pages import ROOT
+from tests.support.waits import WAIT_SECONDS
+
+
+@pytest.fixture(scope="module")
+def fleet(kafka, redis_server, tmp_path_factory):
+    with script_fleet(kafka, redis_server, tmp_path_factory) as fleet:
+        yield fleet
+
+
+@pytest.fixture
+def repo(fleet, tmp_path, monkeypatch):
+    use_environment(monkeypatch, fleet.environment)
+    monkeypatch.setattr(calls, "CALL_SECONDS", WAIT_SECONDS)
+    return project(tmp_path / "shop")
+
+
+class Tools:
+    def __init__(self, client):
+        self._client = client
+
+    async def __call__(self, tool, **arguments):
+        result = await self._client.call_tool(tool, arguments)
+        assert not result.is_error, result
+        return json.loads(result.content[0].text)
+
+    async def refusal(self, tool, **arguments):
+        result = await self._client.call_tool(tool, arguments)
+        assert result.is_error, result
+        return result.content[0].text
+
+    async def wait_for(self, job, is_reached=lambda result: result["has_ended"]):
+        async with asyncio.timeout(WAIT_SECONDS):
+            while not is_reached(result := await self("wait", job=job)):
+                assert not result["has_ended"], result
+        return result
+
+
+def with_tools(server, scenario):
+    async def run():
+        async with mcp.Client(server) as client:
+            return await scenario(Tools(client))
+
+    return asyncio.run(run())
+
+
+def test_a_job_outlives_its_server_and_no_repeated_call_pays_twice(fleet, repo):
+    arguments = ["-m", "codeconvoy.orchestrator", "mcp"]
+    process = mcp.StdioServerParameters(
+        command=sys.executable, args=arguments, env=fleet.environment, cwd=repo
+    )
+    job = with_tools(process, lambda tools: tools("start", goals=[ASKING]))["job"]
+
+    async def scenario(tools):
+        asking = await tools.wait_for(job, lambda result: "questions" in result.get("data", ()))
+        [question] = asking["data"]["questions"]
+        assert not asking["has_ended"] and "Which database?" in question["text"]
+        again = await tools("start", goals=[ASKING], budget=1)
+        assert (again["job"], again["is_repeated"]) == (job, True)
+        assert (await tools("tell", id=question["task"], text="PostgreSQL"))["job"] == job
+        ended = await tools.wait_for(job)
+        assert ended["status"] == "succeeded" and git(repo, "show", f"{ended['branch']}:db.txt") == "pg\n"
+        assert (await tools("tell", id=question["task"], text="PostgreSQL"))["job"] == job
+        assert (await tools("diff", job=job))["data"]["patch"].endswith("+pg\n")
+        assert (await tools("why", job=job, path="db.txt", line=1))["task"] == question["task"]
+        assert (await tools("status"))["data"]["jobs"][0]["job"] == job
+
+    with_tools(make_server(repo), scenario)
+
+
+def test_a_retry_keeps_to_the_budget_of_the_project_and_to_its_repository(fleet, repo, tmp_path):
+    job = Client(repo).start(STUCK, budget=100)
+
+    async def scenario(tools):
+        await tools("tell", id=job, text="Go on")
+        assert (await tools("cancel", id=job))["status"] == "cancelled"
+        return (await tools.wait_for((await tools("retry", id=job))["job"]))["job"]
+
+    other = make_server(project(tmp_path / "other"))
+    assert "another repository" in with_tools(other, lambda tools: tools.refusal("cancel", id=job))
+    retried = with_tools(make_server(repo), scenario)
+    assert retried != job and fleet.job(retried).spec.budget.usd == 5
+
+
+def test_only_a_person_gets_a_campaign_past_its_pilot(repo, tmp_path):
+    repo = project(tmp_path / "many", **{f"{name}.txt": b"TODO\n" * 20 for name in "abcde"})
+    goal = "RUN sed -i /TODO/d $(echo \"$prompt\" | grep -o '[a-e]\\.txt' | head -1)"
+
+    async def scenario(tools):
+        job = (
+            await tools(
+                "start", goals=[goal], until='awk \'/TODO/ {print FILENAME ":" FNR ": " FILENAME FNR}\' *.txt'
+            )
+        )["job"]
+        await tools.wait_for(job, lambda result: f"convoy approve {job[:8]}" in result["next"])
+        await tools("cancel", id=job)
+        assert "no person has approved" in await tools.refusal("retry", id=job)
+
+    with_tools(make_server(repo), scenario)
+
+
+def test_limits_and_commands_can_not_be_changed(repo):
+    async def scenario(tools):
+        before = (await tools("status"))["jobs"]
+        for budget in (5.01, 0, -1):
+            assert "allows up to $5" in await tools.refusal("start", goals=["One"], budget=budget)
+        assert "no argument 'check'" in await tools.refusal("start", goals=["One"], check="true")
+        assert "no argument 'budget'" in await tools.refusal("retry", id="5f0c", budget=9)
+        (repo / "convoy.toml").write_text(DEFAULTS.replace("5", "500"))
+        assert "has changed" in await tools.refusal("start", goals=["One"])
+        (repo / "convoy.toml").unlink()
+        assert "convoy init" in await tools.refusal("start", goals=["One"])
+        assert (await tools("status"))["jobs"] == before
+
+    with_tools(make_server(repo), scenario)
+
+
+def test_start_returns_before_the_fleet_answers_and_wait_reports_why_it_failed(repo, monkeypatch):
+    monkeypatch.setenv("CONVOY_PARTITIONS", "3")
+
+    async def scenario(tools):
+        job = (await tools("start", goals=["One"]))["job"]
+        async with asyncio.timeout(WAIT_SECONDS):
+            while not (result := await tools._client.call_tool("wait", {"job": job})).is_error:
+                pass
+        assert (
+            "it has not started" in result.content[0].text and "CONVOY_PARTITIONS=4" in result.content[0].text
+        )
+
+    with_tools(make_server(repo), scenario)
+
+
+def test_the_server_has_no_tools_in_a_sandbox(fleet, repo):
+    async def tools_of(**parameters):
+        async with mcp.Client(mcp.StdioServerParameters(**parameters, cwd=repo)) as client:
+            return {tool.name for tool in (await client.list_tools()).tools}
+
+    shown = ":".join({sys.prefix, sys.base_prefix, str(ROOT)})
+    server = [sys.executable, "-m", "codeconvoy.orchestrator", "mcp"]
+    environment = fleet.environment | {"CONVOY_SANDBOX_PATHS": shown}
+    inside = ["-m", "codeconvoy.orchestrator", "shell", shlex.join(server)]
+    assert asyncio.run(tools_of(command=sys.executable, args=inside, env=environment)) == set()
+    offered = {tool.name for tool in asyncio.run(make_server(repo).list_tools())}
+    assert offered == {"start", "wait", "status", "diff", "tell", "cancel", "retry", "why"}

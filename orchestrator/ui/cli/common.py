@@ -4,6 +4,7 @@ Results go to stdout, everything else to stderr, so that `-o json` can be piped 
 """
 
 import asyncio
+import io
 import os
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -17,7 +18,9 @@ import typer
 from redis.exceptions import RedisError
 from rich.cells import cell_len
 from rich.console import Console
+from rich.file_proxy import FileProxy
 from rich.text import Text
+from typing_extensions import override
 
 from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
@@ -41,9 +44,32 @@ class Output(StrEnum):
 OutputOption = Annotated[Output, typer.Option("-o", "--output", help="text, or json for programs.")]
 
 
+class _AboveScreen(io.StringIO):
+    """Hides the proxy of a live screen from rich, which would write past it, where the screen erases it."""
+
+    def __init__(self, proxy: FileProxy) -> None:
+        super().__init__()
+        self._proxy = proxy
+
+    @override
+    def write(self, text: str, /) -> int:
+        return self._proxy.write(text)
+
+    @override
+    def isatty(self) -> bool:
+        return True
+
+
+def _above_screen(stream: object) -> _AboveScreen | None:
+    """Return a file whose lines appear above the live screen; None if the stream shows none."""
+    if isinstance(stream, FileProxy) and stream.rich_proxied_file.isatty():
+        return _AboveScreen(stream)
+    return None
+
+
 def stdout() -> Console:
     """Return the console for results. It wraps lines only on a terminal."""
-    console = Console(highlight=False, markup=False, emoji=False)
+    console = Console(file=_above_screen(sys.stdout), highlight=False, markup=False, emoji=False)
     if not console.is_terminal:
         console.width = 10_000
     return console
@@ -51,7 +77,8 @@ def stdout() -> Console:
 
 def stderr() -> Console:
     """Return the console for notes and errors."""
-    return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
+    file = _above_screen(sys.stderr)
+    return Console(file=file, stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
 
 
 def is_interactive() -> bool:

@@ -5,6 +5,7 @@
 
 import io
 import re
+import sys
 from itertools import pairwise
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import pytest
 from rich.cells import cell_len
 from rich.console import Console
 
+from codeconvoy.orchestrator.ui.cli.common import stderr, stdout
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.terminal.events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
@@ -183,6 +185,19 @@ def test_rows_that_a_narrower_terminal_has_wrapped_are_erased():
         erased = written.getvalue()[start:].count(b"\x1b[2K")
     now = screen(view, goals_of(view), 10**12, 120, 23)
     assert erased == sum(-(-line.cell_len // 50) for line in now) > len(now)
+
+
+@pytest.mark.parametrize(("name", "make"), [("stdout", stdout), ("stderr", stderr)])
+def test_other_output_appears_above_the_screen(monkeypatch, name, make):
+    console, written = terminal(NO_COLOR="1")
+    monkeypatch.setattr(console.file, "isatty", lambda: True)
+    monkeypatch.setattr(sys, name, console.file)
+    with live_screen(console) as live:
+        live.show(five_goals())
+        start = written.tell()
+        make().print("Kafka is unavailable")
+        before, _, after = written.getvalue()[start:].partition(b"Kafka is unavailable")
+    assert b"\x1b[2K" in before and b"Add paging" in after
 
 
 def test_a_pipe_gets_a_line_for_each_new_state_of_a_goal():

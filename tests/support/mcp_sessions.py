@@ -26,14 +26,14 @@ class Conversation:
         self.results, self._job, self.has_skill = [], "", False
 
     def __call__(self, asked):
-        if not results(asked):
-            self.has_skill |= "Hand work on this repository to a fleet" in json.dumps(asked.body)
-        self.results[results(asked) - 1 :] = [last_result(asked)] if results(asked) else []
+        self.has_skill |= "convoy:fleet" in json.dumps(asked.body)
+        if results(asked) > len(self.results):
+            self.results.append(last_result(asked))
         return perform(asked, "CALL done {}\n" * results(asked) + self._next_step())
 
     def _next_step(self):
         last = "".join(self.results[-1:])
-        if '"patch"' in last or len(self.results) > 30:
+        if '"patch"' in last or len(self.results) > 100:
             return "SAY Done"
         self._job = self._job or "".join(re.findall(r'"job": "([\w-]+)"', last))
         if not self._job:  # neither agent waits for the server before its first turn
@@ -41,6 +41,8 @@ class Conversation:
             return "RUN sleep 3" if is_waiting else self._call("start", goals=[self._goal])
         if question := re.search(r'"questions": \[\{"task": "(\w+)"', last):
             return self._call("tell", id=question[1], text="PostgreSQL")
+        if '"job"' not in last:  # Codex leaves a slow call running, and its result with it
+            return self._call("status", job=self._job)
         return self._call("diff" if '"has_ended": true' in last else "wait", job=self._job)
 
     def _call(self, tool, **arguments):
@@ -63,6 +65,7 @@ def main():
         with ModelServer(model=codex, key=KEY) as server:
             provider = f'{{name="stub", base_url="{server.url}/v1", env_key="KEY", wire_api="responses"}}'
             options = ("-c", f"model_providers.stub={provider}", "-c", 'model_provider="stub"')
+            options += ("-c", "analytics.enabled=false", "-c", 'web_search="disabled"')
             run("codex", "exec", "--dangerously-bypass-approvals-and-sandbox", *options, "Go", KEY=KEY)
             server.model = claude
             allowed = "--allowedTools=mcp__plugin_convoy_convoy,Bash"

@@ -17,7 +17,8 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError
 
 CALL_SECONDS = 48.0
 """Older versions of Codex end a call after a minute."""
-WAIT_SECONDS = 40.0
+WAIT_SECONDS = 25.0
+"""After 30 s, Codex leaves a call running, and its model has to ask for the result."""
 
 
 class ToolCalls:

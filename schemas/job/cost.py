@@ -1,7 +1,7 @@
 """Decides what a round and a job have cost.
 
 A job with a budget has a ledger of all its model calls. Any other job has only the costs that its rounds
-report when they end, and a round that is stopped reports none.
+report when they end. A coding agent that is stopped has no result, so its cost is written as one call.
 """
 
 from codeconvoy.schemas.budget import has_cap

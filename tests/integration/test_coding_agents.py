@@ -16,6 +16,8 @@ from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet import fleet as connected
 from codeconvoy.orchestrator.job_file.loading import load
 from codeconvoy.orchestrator.views.drafts import read_draft
+from codeconvoy.orchestrator.views.job_view import JobView
+from codeconvoy.orchestrator.views.timeline import Timeline
 from codeconvoy.schemas.commands import AnswerCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState, TaskStatus
@@ -647,6 +649,21 @@ def test_a_real_agent_is_stopped_at_its_limit_of_cost_and_another_takes_over_a_f
     assert second["spent"]["calls"] == 1, "no step is paid for twice"
     assert "has not finished" not in fleet.convoy("diff", first["job_id"]).good().err
     assert fleet.convoy("cancel", task_id).status == 1
+
+
+def test_a_stopped_agent_keeps_its_cost_without_a_budget(place: Place) -> None:
+    fleet = place.fleet
+    place.server.model = lambda asked: replace(editor(asked), usage=COSTLY)
+    job_id = fleet.submit(place.job({"role": "claude-code", "goal": "RUN echo 1 > a; tail -f a"}))
+    task_id = state_of(fleet.wait_job(job_id, lambda job: bool(job.units), "it has tasks"), "tail")[0]
+    until(lambda: activity(fleet, task_id).cost_usd, "the agent has made a call")
+    fleet.convoy("cancel", task_id).good()
+    fleet.wait_job(job_id, lambda job: job.ledger.spent.usd > 0, "the agent has stopped")
+    timeline = Timeline(job_id)
+    for fact in fleet.facts(job_id):
+        timeline.add(fact)
+    assert timeline.tasks[task_id].usd == pytest.approx(JobView(timeline.job, timeline=timeline).usd)
+    assert timeline.tasks[task_id].usd > 0.44
 
 
 def test_questions_of_an_ended_job_are_answered_by_json_and_left_to_a_retry(place: Place) -> None:

@@ -1,6 +1,7 @@
 """Sets up a coding agent for a task: its dependencies, sandbox, checkout and connection to the model."""
 
 import asyncio
+import logging
 import math
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -8,8 +9,9 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from codeconvoy.schemas.errors import AgentError, ServiceFailed
-from codeconvoy.schemas.events import Consistency
+from codeconvoy.schemas.budget import has_cap
+from codeconvoy.schemas.errors import AgentError, ConvoyError, ServiceFailed
+from codeconvoy.schemas.events import Consistency, Usage
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import StoredResult
 from codeconvoy.schemas.tasks import Task
@@ -47,6 +49,9 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 HOOKS_SHARE = 6
 """A run of the hooks may take the task's time divided by this."""
+REPORT_SECONDS = 2.0
+
+logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -165,6 +170,20 @@ class AgentRuns:
             except AgentError as error:
                 error.usage = run.usage
                 raise
+            except asyncio.CancelledError:
+                await self._report_stopped(run.usage)
+                raise
+
+    async def _report_stopped(self, usage: Usage | None) -> None:
+        """Report what a stopped agent has cost. With a budget, each of its calls is on the log already."""
+        task = self.task
+        if usage is None or not usage.cost_usd or not task.job_id or has_cap(task.terms.budget):
+            return
+        try:
+            async with asyncio.timeout(REPORT_SECONDS):
+                await self.tools.writer.report_cost(task, usage)
+        except (ConvoyError, TimeoutError) as error:
+            logger.warning("the cost of stopped task %s is not reported: %r", task.task_id, error)
 
     def _inbox(self) -> Inbox:
         jobs, task = self.tools.jobs, self.task

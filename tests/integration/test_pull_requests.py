@@ -5,12 +5,14 @@ import json
 import re
 from dataclasses import dataclass
 
+import httpx2
 import pytest
 
 from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.schemas import ids
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
+from tests.support.browser import printed_link
 from tests.support.command_line import Command
 from tests.support.fleets import CORE, Done, Fleet, unique_prefix, until
 from tests.support.forge_stub import TOKEN, Failure, Reply
@@ -19,6 +21,7 @@ from tests.support.gitea import Person, gitea
 from tests.support.github_stub import GitHubStub, github_stub
 from tests.support.gitlab_stub import PROJECT, GitLabStub, gitlab_stub
 from tests.support.services import erase_prefix
+from tests.support.waits import WAIT_SECONDS
 
 pytestmark = [pytest.mark.gitea, pytest.mark.node]
 
@@ -271,6 +274,30 @@ def test_jobs_that_end_together_share_one_pull_request(project):
     git(project.clone, "switch", "--quiet", "main")
     project.convoy("publish").good()
     assert git(project.clone, "log", "-1", "--format=%s", project.tip(branch)) == "Reworded"
+
+
+def test_the_board_opens_one_pull_request_and_a_clone_applies_the_job_of_a_url(project):
+    job = project.convoy("run", "--agent", "script", "-o", "json", "RUN echo 1 > one.txt").good().json()
+    board = project.start("board")
+    try:
+        origin, _, token = printed_link(board).partition("/?token=")
+        headers = {"Authorization": f"Bearer {token}", "Accept": "application/json"}
+        with httpx2.Client(base_url=origin, headers=headers, trust_env=False, timeout=WAIT_SECONDS) as client:
+            sent = [client.post(f"/jobs/{job['job_id']}/pull-request", data={"x": ""}) for _ in range(2)]
+    finally:
+        board.kill()
+    (pull,) = project.pulls()
+    assert all(pull["html_url"] in one.json()["message"] for one in sent), [one.text for one in sent]
+    assert project.file("one.txt", pull["head"]["sha"]) == "1\n"
+
+    remote = {
+        "repository": f"{project.ann.url}/{project.name}.git",
+        "tasks": [{"role": "script", "goal": "RUN echo 2 > two.txt"}],
+        "pipeline": {"generate": [], "review": [], "test": []},
+    }
+    job_id = project.world.fleet.run_job(remote)["job_id"]
+    assert project.convoy("apply", job_id).good().out.startswith("Merged")
+    assert git(project.clone, "show", "main:two.txt") == "2"
 
 
 def test_missing_rights_cost_nothing_and_a_fork_needs_none(world, tmp_path):

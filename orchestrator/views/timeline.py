@@ -1,5 +1,6 @@
 """Derives from the facts of a job what each task did when, and why it waited."""
 
+from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -61,7 +62,7 @@ class TaskHistory:
     was_merged: bool = False
     """One of its changes has landed through a merge with other work."""
     usd: float = 0.0
-    """The cost of its ended calls if the job has a ledger, or else what its rounds have reported."""
+    """The cost of its ended calls. Without a budget, also what only its rounds have reported."""
 
 
 _NEW_TRY = (TaskStatus.DISPATCHED, TaskStatus.WAITING, TaskStatus.HUMAN)
@@ -74,6 +75,8 @@ class Timeline:
         self.job = JobState(job_id=job_id)
         self.tasks: dict[str, TaskHistory] = {}
         self._reported_usd: dict[str, float] = {}
+        self._booked_usd: defaultdict[str, float] = defaultdict(float)
+        """The cost of each task that is in the ledger, and that no answer has repeated yet."""
         self._callers: dict[str, str] = {}
         """The task of each open model call."""
 
@@ -94,8 +97,10 @@ class Timeline:
         """Give each task its part of the ledger, so that the parts add up to the job's cost."""
         if isinstance(call, CallBegun):
             self._callers[call.call_id] = call.task_id
-        elif (history := self.tasks.get(self._callers.pop(call.call_id, ""))) is not None:
-            history.usd += (self.job.ledger.spent.nano_usd - before.ledger.spent.nano_usd) / NANO
+        elif (task_id := self._callers.pop(call.call_id, "")) in self.tasks:
+            usd = (self.job.ledger.spent.nano_usd - before.ledger.spent.nano_usd) / NANO
+            self.tasks[task_id].usd += usd
+            self._booked_usd[task_id] += usd
 
     def _move(self, history: TaskHistory, old: TaskState | None, new: TaskState) -> None:
         at, spans = self.job.updated_at, history.spans
@@ -128,7 +133,9 @@ class Timeline:
                 fact.answer.kind is AnswerKind.VOID,
             )
             if (usd := round_cost(old, fact.usage, author_usd, has_failed=has_failed)) is not None:
-                history.usd += usd
+                repeated = min(usd, self._booked_usd[fact.task_id])
+                self._booked_usd[fact.task_id] -= repeated
+                history.usd += usd - repeated
                 self._reported_usd[fact.task_id] = fact.usage.cost_usd
         for index, span in enumerate(history.spans if fact.seconds else ()):
             if span.phase is Phase.WORKING and span.round == fact.round and span.end is not None:

@@ -1,7 +1,8 @@
 """Decides what a round and a job have cost.
 
 A job with a budget has a ledger of all its model calls. Any other job has only the costs that its rounds
-report when they end. A coding agent that is stopped has no result, so its cost is written as one call.
+report when they end, which they don't if they are stopped, fail at the gate or can't be merged. So its
+ledger gets each run of a coding agent as one call.
 """
 
 from codeconvoy.schemas.budget import has_cap
@@ -17,7 +18,7 @@ def has_ledger(job: JobState) -> bool:
 
 def job_cost(job: JobState, reported_usd: float) -> float:
     """Return the dollars that a job has cost. `reported_usd` is the sum of `round_cost` over its rounds."""
-    return job.ledger.total.usd if has_ledger(job) else reported_usd
+    return job.ledger.total.usd if has_ledger(job) else max(reported_usd, job.ledger.spent.usd)
 
 
 def round_cost(

@@ -118,8 +118,8 @@ class ProposalWriter:
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
 
     async def report_cost(self, task: Task, usage: Usage) -> None:
-        """Write to the log of a job without a budget what a round has cost that ends without a result."""
-        call_id = ids.derived("stopped", task.task_id, task.round, self.source, self.now())
+        """Write to the log of a job without a budget what a run of an agent has cost, as one call."""
+        call_id = ids.derived("run", task.task_id, task.round, self.source, self.now())
         spent = Amounts(nano_usd=round(usage.cost_usd * NANO), tokens=usage.tokens_in + usage.tokens_out)
         begun = CallBegun(call_id=call_id, task_id=task.task_id, round=task.round, worst=spent)
         await self._report(task, ids.derived("begun", call_id), begun)

@@ -102,6 +102,19 @@ def test_a_failed_round_has_its_cost():
     assert histories(world, repeats=2)[task.task_id].usd == 0.5
 
 
+def test_without_a_budget_each_run_counts_once_whether_or_not_its_answer_names_the_cost():
+    world = JobWorld(spec(pipeline=EDITS_ONLY))
+    world.imports("a.py")
+    for call in "12":
+        task, spent = world.one(EditWork)[0], Amounts(nano_usd=NANO // 4)
+        world.say(CallBegun(call_id=call, task_id=task.task_id, round=task.round, worst=spent))
+        world.say(CallEnded(call_id=call, spent=spent))
+        if call == "1":
+            world.answer(task, AnswerKind.SENT_BACK, check_output="test_a fails")
+    world.say(answered(task, AnswerKind.LANDED, 0.25, changed=("a.py",)))
+    assert histories(world, repeats=2)[task.task_id].usd == 0.5
+
+
 def test_with_a_ledger_the_costs_of_all_tasks_add_up_to_the_jobs():
     world = JobWorld(spec(pipeline=EDITS_ONLY, budget=Budget(usd=20)))
     world.imports("a.py", "b.py")

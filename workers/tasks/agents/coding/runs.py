@@ -170,12 +170,11 @@ class AgentRuns:
             except AgentError as error:
                 error.usage = run.usage
                 raise
-            except asyncio.CancelledError:
-                await self._report_stopped(run.usage)
-                raise
+            finally:
+                await self._report_cost(run.usage)
 
-    async def _report_stopped(self, usage: Usage | None) -> None:
-        """Report what a stopped agent has cost. With a budget, each of its calls is on the log already."""
+    async def _report_cost(self, usage: Usage | None) -> None:
+        """Report what a run has cost, however it ends. With a budget, its calls are on the log already."""
         task = self.task
         if usage is None or not usage.cost_usd or not task.job_id or has_cap(task.terms.budget):
             return
@@ -183,7 +182,7 @@ class AgentRuns:
             async with asyncio.timeout(REPORT_SECONDS):
                 await self.tools.writer.report_cost(task, usage)
         except (ConvoyError, TimeoutError) as error:
-            logger.warning("the cost of stopped task %s is not reported: %r", task.task_id, error)
+            logger.warning("the cost of task %s is not reported: %r", task.task_id, error)
 
     def _inbox(self) -> Inbox:
         jobs, task = self.tools.jobs, self.task

@@ -168,8 +168,8 @@ def test_what_a_finder_corrects_in_its_own_copy_is_still_a_problem(fleet, tmp_pa
 def test_problems_that_a_fix_uncovers_in_its_own_file_land_and_those_that_it_writes_do_not(fleet, tmp_path):
     repo = repository(tmp_path / "chain", {"a.txt": b"first\nold\nold\n"})
     goal = (
-        "Renew\nFIRST sed -i 's/old/new/; s/first/old 1\\nold 2/' a.txt\n"
-        "MORE printf 'x\\nold\\nold\\n' > a.txt"
+        "Renew\nFIRST grep -q first a.txt && (echo old 1; echo old 2) > a.txt || sed -i s/old/new/ a.txt\n"
+        "MORE (echo x; echo old; echo old) > a.txt"
     )
     ended = fleet.run_job(campaign(repo, goal, "! git grep -n first && ! git grep -n old"))
     assert (ended["status"], texts_of(repo, "result")) == ("succeeded", {"a.txt": "x\nnew\nnew\n"})

@@ -23,6 +23,7 @@ from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.gate.checker import SandboxChecker
 from codeconvoy.workers.tasks.checks.gate.gate import Gate
 from codeconvoy.workers.tasks.checks.gate.recorded_checks import RecordedChecks
+from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, output_of
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from tests.support.checkout_world import collect
@@ -85,6 +86,18 @@ def test_a_failure_is_not_remembered_and_cancels_an_earlier_pass(project: Projec
     assert check(project, f"test -e {flag}").exit_code == 1
 
 
+def test_a_run_that_hangs_cancels_an_earlier_pass(project: Project, tmp_path: Path) -> None:
+    (flag := tmp_path / "shown/below/up").parent.mkdir(parents=True)
+    flag.write_text("")
+    project.use(settings={"paths": [str(tmp_path / "shown")]})
+    line = f"test -e {flag} || sleep 9999"
+    assert check(project, line).exit_code == 0
+    flag.unlink()
+    commands = SnapshotCommands(project.preparations, CheckSetup(check=line))
+    for reuse in (Reuse.NONE, Reuse.SAME_TREE):
+        assert asyncio.run(run_check(commands, project.tree(), 0.2, reuse)).timed_out
+
+
 def test_the_run_after_an_agents_turn_counts_but_not_its_ignored_files(project: Project) -> None:
     line, checkout = "grep -qs 1 api/a.py api/a.local", project.checkouts.open()
     agent = AgentCheck(SnapshotCommands(project.preparations, CheckSetup(check=line)), WAIT_SECONDS)
@@ -135,6 +148,16 @@ def test_a_named_command_is_left_out_if_it_has_read_nothing_that_differs(
 def test_the_first_failure_stops_a_command_that_runs_beside_it(project: Project) -> None:
     ended = check(project, {"slow": "sleep 9999", "lint": "echo unused import; exit 3"}, stops_early=True)
     assert (ended.exit_code, ended.timed_out, output_of(ended)) == (3, False, "[lint failed]\nunused import")
+    assert ended.is_incomplete
+
+
+@pytest.mark.parametrize("broken", ["no-such-linter .", "if lint"])
+def test_the_preflight_finds_a_command_that_cannot_start_among_others(project: Project, broken: str) -> None:
+    test = "import unittest\nclass T(unittest.TestCase):\n    def test(self): pass\n"
+    line = join_checks({"lint": broken, "unit": "python3 -m unittest test_a", "red": "seq 9999; false"})
+    commands = SnapshotCommands(project.preparations, CheckSetup(check=line))
+    found = asyncio.run(run_preflight(commands, project.tree().with_file("test_a.py", test.encode())))
+    assert not found.executed and found.reason.startswith("the check can't start")
 
 
 def test_the_quickest_command_starts_first(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:

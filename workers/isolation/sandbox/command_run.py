@@ -65,6 +65,8 @@ class CommandOutcome:
     """The outcome rests on an earlier pass, at least for one command of a check."""
     is_inferred: bool = False
     """An earlier pass counts that was made on another tree."""
+    is_incomplete: bool = False
+    """A command of a check has failed, and others were stopped."""
 
 
 async def run(

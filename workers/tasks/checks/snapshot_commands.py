@@ -133,7 +133,7 @@ class SnapshotCommands:
         # One command for everything reads nearly everything. The reads of a service leave no trace.
         reads = CommandReads(command, passes) if part.name and not self.setup.services else None
         outcome = await self._run(command, tree, prepared, seconds, reads=reads, needs_junit=not part.name)
-        if outcome.exit_code > 0 and not outcome.timed_out:
+        if outcome.exit_code and outcome.sandbox != "none":
             await asyncio.to_thread(passes.note_failure)
         # Without a sandbox, any file of the machine may have had a part in the result.
         elif outcome.exit_code == 0 and outcome.sandbox == "bubblewrap":

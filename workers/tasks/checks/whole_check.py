@@ -10,7 +10,8 @@ from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest, combine
-from codeconvoy.workers.tasks.checks.snapshot_commands import CheckPart, SnapshotCommands
+from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
+from codeconvoy.workers.tasks.checks.snapshot_commands import CheckPart, SnapshotCommands, output_of
 
 MIN_AT_ONCE = 4
 """Commands that run side by side even on fewer cores: many of them mostly wait."""
@@ -52,24 +53,33 @@ async def run_check(
         for task in running.values():
             task.cancel()
         await asyncio.gather(*running.values(), return_exceptions=True)
-    return combine_outcomes(ended, commands.setup.check_report)
+    # The last failure stands for the whole check, and one that can't start ends a job before it costs money.
+    by_start = sorted(ended.items(), key=lambda item: _cannot_start(named[item[0]], item[1]))
+    whole = _combine(dict(by_start), commands.setup.check_report)
+    return replace(whole, is_incomplete=len(ended) < len(named))
 
 
-def combine_outcomes(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome:
+def _cannot_start(command: str, ended: CommandOutcome) -> bool:
+    if not ended.exit_code or ended.tests_passed:
+        return False
+    return not diagnose_check(command, ended.exit_code, output_of(ended)).has_started
+
+
+def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome:
     """Return the outcome of a check from those of its commands. One of them must write the `report`."""
     outcomes = ended.values()
     if unstarted := [one for one in outcomes if one.sandbox == "none"]:
         return unstarted[0]
     failed = {name: one for name, one in ended.items() if one.exit_code}
     shown = failed or ended
+    last = list(shown.values())[-1]  # the end of the output is taken for the cause
     whole = replace(
-        # The end of the output is taken for the cause, so the status is that of the last one.
-        list(shown.values())[-1],
+        last,
         output_tail=b"\n".join(
             f"[{name} {'failed' if failed else 'passed'}]\n".encode() + one.output_tail
             for name, one in shown.items()
         ),
-        tests_passed=sum(one.tests_passed for one in outcomes),
+        tests_passed=last.tests_passed if failed else sum(one.tests_passed for one in outcomes),
         seconds=max(one.seconds for one in outcomes),
         is_remembered=all(one.is_remembered for one in outcomes),
         has_older_pass=any(one.has_older_pass for one in outcomes),

@@ -126,6 +126,7 @@ class SandboxChecker(Checker):
             is_remembered=ended.is_remembered,
             has_older_pass=ended.has_older_pass,
             is_inferred=ended.is_inferred,
+            is_incomplete=ended.is_incomplete,
         )
         if ended.junit is None or not ended.junit.tests:
             return run

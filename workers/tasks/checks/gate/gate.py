@@ -224,7 +224,9 @@ class Gate:
         is_overdue = (
             memory.inferred_since is not None and clock() - memory.inferred_since > MAX_INFERRED_SECONDS
         )
-        reuse = Reuse.SAME_TREE if is_red or is_overdue else Reuse.SAME_INPUTS
+        # Until a snapshot is green, a job's end publishes all that has landed.
+        may_infer = stack.head.gate.green is not None and not (is_red or is_overdue)
+        reuse = Reuse.SAME_INPUTS if may_infer else Reuse.SAME_TREE
 
         async def run(prefix: int) -> None:
             seconds, begun = memory.time_limit(prefix, limit), clock()

@@ -48,6 +48,8 @@ class CheckRun:
     """At least one command was not run again."""
     is_inferred: bool = False
     """A command was left out because it has passed on another tree. Such a pass makes no tree green."""
+    is_incomplete: bool = False
+    """A failure has stopped other commands, which might have failed too."""
 
     @property
     def failed_tests(self) -> frozenset[str]:
@@ -168,6 +170,7 @@ def _is_no_worse(evidence: Evidence, prefix: int, run: CheckRun) -> bool:
     if (
         run.outcome is not CheckOutcome.FAILED
         or run.report is None
+        or run.is_incomplete
         or evidence.regressions(prefix, run).names
     ):
         return False

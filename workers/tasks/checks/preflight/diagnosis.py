@@ -37,7 +37,7 @@ _CANNOT_START = (
     (rf"{_SHELL}(?P<name>\S+): Permission denied$", _EXECUTABLE),
     (rf"{_SHELL}(?:cannot open|cd: can't cd to) (?P<name>[^\s:]+)", _FILE),
     (r"^\S+: (?:line )?\d+: \w+: (?:parameter (?:null or )?not set|unbound variable)", _VARIABLE),
-    (r"\A/bin/sh: (?:-c: )?(?:line )?\d+: [Ss]yntax error", _COMMAND),
+    (r"(?:\A|(?<= failed\]\n))/bin/sh: (?:-c: )?(?:line )?\d+: [Ss]yntax error", _COMMAND),
     (r"^\S*python[\d.]*: No module named (?P<name>\S+)$", _PACKAGE),
     (r"^\S*python[\d.]*: can't open file '[^']*?(?P<name>[^'/]+)'", _FILE),
     (r"^(?:error: Failed to spawn: `|Command not found: )(?P<name>[^\s`]+)", _PACKAGE),  # uv, Poetry

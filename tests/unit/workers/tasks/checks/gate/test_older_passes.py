@@ -6,7 +6,7 @@ from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.tasks.checks.gate import gate
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
-from tests.support.gate_world import GateWorld
+from tests.support.gate_world import GateWorld, report_of
 from tests.support.task_world import NAME
 
 REMEMBERED = CheckRun(CheckOutcome.PASSED, "ok", is_remembered=True, has_older_pass=True)
@@ -30,8 +30,8 @@ def test_a_remembered_pass_is_green_and_no_run_but_blame_gets_a_fresh_one() -> N
     assert world.state.runs == 3
 
 
-def inferring_world() -> GateWorld:
-    world = GateWorld({"a": b""})
+def inferring_world(files=None) -> GateWorld:
+    world = GateWorld(files or {"a": b""})
 
     async def infer(request):
         return INFERRED if request.reuse is Reuse.SAME_INPUTS else None
@@ -58,3 +58,25 @@ def test_all_commands_run_again_if_green_has_long_stayed_behind(monkeypatch) -> 
         world.drain()
         greens.append(world.state.green)
     assert greens == [0, 2, 2]
+
+
+def test_no_command_is_left_out_before_the_first_green_snapshot() -> None:
+    """Until then, a job that is cancelled publishes all that has landed."""
+    world = inferring_world({"a": b"broken"})
+    world.queue("repair", {"a": b"fine"})
+    world.drain()
+    assert world.state.green == 1
+
+
+def test_a_run_that_was_stopped_early_does_not_show_that_a_change_is_no_worse() -> None:
+    world = GateWorld({"a": b""}, has_report=True)
+
+    async def lint_has_begun_to_fail(request):
+        failed = ["lint"] + ["slow"] * (request.prefix > 0 and not request.stops_early)
+        report = report_of(failed, ["quick"])
+        return CheckRun(CheckOutcome.FAILED, "failed", report, is_incomplete=request.stops_early)
+
+    world.interfere = lint_has_begun_to_fail
+    world.queue("faulty", {"b": b"breaks the slow command"})
+    world.drain()
+    assert (world.log.workspace.changes, world.blamed()) == (0, {"faulty"})

@@ -5,9 +5,12 @@ from dataclasses import replace
 from itertools import product
 
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
+from codeconvoy.schemas.errors import BusError
+from codeconvoy.workers.runtime.engine.pool_rebalances import PoolRebalances
 from codeconvoy.workers.runtime.engine.sharing import Load, RedisLoads, should_leave
 from tests.contract.pool_engines import LIMITS, place_in, until_true
 from tests.contract.worlds import World, run
+from tests.support.fakes.bus import MemoryBus
 from tests.support.fakes.engine_stores import MemoryLeases, MemoryLoads
 
 ONE_SLOT = replace(
@@ -30,6 +33,23 @@ def test_a_free_engine_gets_a_waiting_task_and_each_key_stays_in_order(world: Wo
                 # Now the second one is full, so the first has to join again for the rest.
                 await until_true(lambda: "after-a" in first.ended)
                 assert second.running == {"gate-b"} and first.ended[0] == "gate-a"
+
+    run(go())
+
+
+def test_an_engine_whose_last_commit_fails_still_leaves_its_group(monkeypatch) -> None:
+    async def fail(rebalances, partitions) -> None:
+        monkeypatch.undo()
+        raise BusError("the commit has failed")
+
+    async def go() -> None:
+        async with place_in(World(MemoryBus().another, "sharing")) as place:
+            place.leases, place.loads = MemoryLeases(), MemoryLoads()
+            async with place.engine(ONE_SLOT) as (_, one, _), place.engine(ONE_SLOT) as (_, other, _):
+                await place.send("a/gate-a", "b/gate-b")
+                await until_true(lambda: bool(one.running | other.running))
+                monkeypatch.setattr(PoolRebalances, "give_back", fail)
+                await until_true(lambda: one.running | other.running == {"gate-a", "gate-b"})
 
     run(go())
 

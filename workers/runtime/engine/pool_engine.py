@@ -203,8 +203,10 @@ class PoolEngine:
 
     async def _leave(self) -> None:
         try:
-            await self._rebalances.give_back(list(self._assigned))
-            await self._consumer.close()
+            try:
+                await self._rebalances.give_back(list(self._assigned))
+            finally:  # a consumer that stayed in the group would keep its partitions from everybody
+                await self._consumer.close()
         except BusError as error:  # leased tasks need no consumer, and must not lose their grace period
             logger.warning("failed to leave the consumer group: %s", error)
 

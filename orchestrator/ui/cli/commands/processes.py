@@ -220,7 +220,8 @@ async def _serve(
     title = ", ".join(f"{kind} {role}".strip() for kind, role in wanted)
     # Each sandbox takes some twenty descriptors, and the usual soft limit is 1,024.
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    with suppress(ValueError, OSError):  # a kernel may refuse an unlimited one
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     # The threads that the components would have in processes of their own: none waits for another's.
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS * len(wanted), "work"))
     async with connect(settings, os.environ, title, name) as fleet:

@@ -2,7 +2,7 @@
 
 import json
 import os
-import shutil
+import socket
 import subprocess
 import sys
 import threading
@@ -13,6 +13,7 @@ import pytest
 
 from codeconvoy.orchestrator.hosting.local.data_directory import fleet_process
 from codeconvoy.orchestrator.hosting.local.jars import kafka_jars
+from codeconvoy.orchestrator.hosting.local.leases import socket_address
 from tests.support.fleets import until
 from tests.support.git_repos import git, repository
 from tests.support.services import jar_cache
@@ -151,7 +152,9 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     assert user.fleet() == fleet and not user.processes("script")
 
     # As after an upgrade. Like any script, this one leaves no fleet that it has started.
-    assert "running" in user.script(*CONVOY, "jobs", CONVOY_KAFKA_OPTIONS='{"acks": -1}')
+    with socket.socket(socket.AF_UNIX) as starting_too, socket_address(user.data) as address:
+        starting_too.connect(address)
+        assert "running" in user.script(*CONVOY, "jobs", CONVOY_KAFKA_OPTIONS='{"acks": -1}')
     assert has_ended(fleet) and user.fleet() is None
 
 
@@ -170,6 +173,13 @@ def test_a_lingering_fleet_gives_way_and_ends_with_its_directory(user):
 
     assert user.type("jobs").wait(300) == 0
     processes = {user.fleet(), *user.fleet().children(recursive=True)}
-    shutil.rmtree(user.data)
+    old, user.repository = user.repository, user.repository.rename(user.repository.with_name("renamed"))
+    user.data = user.repository / ".convoy"
+    until(lambda: all(map(has_ended, processes)), "the fleet has stopped")
+    assert not old.exists()
+
+    assert user.type("jobs").wait(300) == 0, user.shown
+    processes = {user.fleet(), *user.fleet().children(recursive=True)}
+    subprocess.run(("rm", "-rf", user.data), check=True)  # the fleet removes some files meanwhile
     until(lambda: all(map(has_ended, processes)), "the fleet has stopped")
     assert not user.data.exists()

@@ -4,9 +4,10 @@ A command sends its own with each lease. So a fleet on demand knows which proces
 """
 
 import os
+import secrets
 import site
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, astuple, replace
 from hashlib import sha256
 from pathlib import Path
@@ -17,9 +18,10 @@ from codeconvoy.orchestrator.fleet.connection import roles_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.processes.component_kinds import READERS
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.llm.providers.servers import Account
 
 VERSION, PATH, ENVIRONMENT = "version of codeconvoy", "PATH", "environment"
-ROLE, SIZE = "key or definition of role ", "concurrency of role "
+ROLE, SIZE, TOKEN = "key or definition of role ", "concurrency of role ", "token of role "
 """The names of these parts end with that of a role."""
 _OF_THE_SHELL = frozenset({"_", "PWD", "OLDPWD", "SHLVL", "COLUMNS", "LINES", "CONVOY_PARALLEL"})
 _OF_THE_FLEET = {"kafka", "kafka_options", "redis", "prefix", "partitions", "schema_registry"}
@@ -52,9 +54,20 @@ def process_fingerprints(settings: Settings, components: Sequence[str]) -> Finge
         ENVIRONMENT: _hash(variables, given, Path.cwd(), roles, tools.fingerprint(), asdict(tools)),
     }
     for name in roles.keys() & components:
-        found[ROLE + name] = _hash(replace(roles[name], concurrency=1), *_accounts(roles[name], settings))
+        accounts = list(_accounts(roles[name], settings))
+        found[ROLE + name] = _hash(replace(roles[name], concurrency=1), *map(astuple, accounts))
         found[SIZE + name] = _hash(max(roles[name].concurrency, settings.parallel))
+        # A worker keeps what it has got from a helper, a cloud's login or a file, and that may have changed.
+        if any(one.source or one.tls.certificate for one in accounts):
+            found[TOKEN + name] = secrets.token_hex()
     return found
+
+
+def fingerprints_of(components: Collection[str], all_parts: Fingerprints) -> Fingerprints:
+    """Return the hashes on which a process depends: those of other processes' roles are left out."""
+    kinds = (ROLE, SIZE, TOKEN)
+    own = {kind + name for kind in kinds for name in components}
+    return {part: value for part, value in all_parts.items() if part in own or not part.startswith(kinds)}
 
 
 def changed_parts(old: Fingerprints, new: Fingerprints) -> set[str]:
@@ -62,12 +75,12 @@ def changed_parts(old: Fingerprints, new: Fingerprints) -> set[str]:
     return {name for name in old.keys() & new.keys() if old[name] != new[name]}
 
 
-def _accounts(role: Role, settings: Settings) -> Iterator[object]:
+def _accounts(role: Role, settings: Settings) -> Iterator[Account]:
     for _, one in role.by_provider():
         if account := default_account(one, settings, os.environ):
-            yield astuple(account)
+            yield account
         if "key" in one.options:
-            yield astuple(account_named(one.options["key"], settings, os.environ))
+            yield account_named(one.options["key"], settings, os.environ)
 
 
 def _version() -> str:

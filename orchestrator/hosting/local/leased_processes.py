@@ -13,7 +13,7 @@ from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.connection import Connection
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprints, changed_parts
+from codeconvoy.orchestrator.hosting.local.fingerprints import Fingerprints, changed_parts, fingerprints_of
 from codeconvoy.orchestrator.hosting.local.leases import LeaseRequest
 from codeconvoy.orchestrator.hosting.local.local_fleet import child_environment, local_service
 from codeconvoy.orchestrator.hosting.local.supervisor import Child, Supervisor
@@ -32,6 +32,12 @@ class LeasedProcess:
     def advances_jobs(self) -> bool:
         """Whether it does more than fold the logs into Redis."""
         return not self.components <= set(READERS)
+
+    def is_outdated_for(self, request: LeaseRequest) -> bool:
+        """Whether it was started in another environment than the request's, or in an unknown one."""
+        if not self.fingerprints:
+            return self.advances_jobs and bool(request.fingerprints)
+        return bool(changed_parts(self.fingerprints, request.fingerprints))
 
 
 class LeasedProcesses:
@@ -85,4 +91,5 @@ class LeasedProcesses:
             directory = Path(os.fsdecode(request.directory)) if request.directory else None
             environment = child_environment(self._settings, self._connection, request.variables)
             child = self._supervisor.add(replace(service, directory=directory), environment)
-            self.running.append(LeasedProcess(child, frozenset(components), request.fingerprints))
+            fingerprints = fingerprints_of(components, request.fingerprints)
+            self.running.append(LeasedProcess(child, frozenset(components), fingerprints))

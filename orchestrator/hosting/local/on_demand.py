@@ -19,7 +19,6 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.connection import connect
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.fingerprints import changed_parts
 from codeconvoy.orchestrator.hosting.local.leased_processes import LeasedProcesses
 from codeconvoy.orchestrator.hosting.local.leases import LeaseGrant, LeaseRequest, socket_address
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
@@ -57,6 +56,8 @@ class OnDemandFleet:
         """Held while processes are added or removed."""
         self._leases: dict[asyncio.StreamWriter, LeaseRequest | None] = {}
         """The leases of commands, each with its request once that has been taken on."""
+        self._silent: set[asyncio.StreamWriter] = set()
+        """The commands that have joined, and not sent their request yet. They don't keep an old fleet."""
         self._detached: set[asyncio.Task[None]] = set()
         """The leases of jobs."""
         self._fingerprint: str | None = None
@@ -106,8 +107,8 @@ class OnDemandFleet:
                 await create_topics(fleet)
                 self._fleet = fleet
             while not (self._stop.is_set() or supervising.done()):
-                if self._is_unused and not os.path.exists(address):  # noqa: ASYNC240
-                    # Its directory was removed, as by `git clean`. The next fleet may start there at once.
+                if self._is_unused and not self._is_in_place(address):
+                    # Its directory was moved, or removed by `git clean`. The next fleet may start at once.
                     self._hurry.set()
                     self._stop.set()
                 await self._rest_if_unused()
@@ -119,6 +120,13 @@ class OnDemandFleet:
         finally:
             await supervising
 
+    def _is_in_place(self, address: str) -> bool:
+        """Return whether the path that the broker writes to still leads to this fleet's socket."""
+        try:
+            return os.path.samefile(address, self._settings.data / os.path.basename(address))
+        except OSError:
+            return False
+
     async def _serve(
         self,
         reader: asyncio.StreamReader,
@@ -127,9 +135,12 @@ class OnDemandFleet:
     ) -> None:
         """Serve one lease. A command that gets no grant starts the next fleet, after this one has ended."""
         self._leases[writer] = None
+        if not is_starter:
+            self._silent.add(writer)
         try:
             with suppress(ConnectionError, asyncio.IncompleteReadError):
                 request = msgspec.json.decode(await reader.readuntil(), type=LeaseRequest)
+                self._silent.discard(writer)
                 if is_starter:
                     self._fingerprint = request.fleet
                 if (grant := await self._grant(request, reader, writer)) is not None:
@@ -142,6 +153,7 @@ class OnDemandFleet:
                         self._linger(grant.linger_seconds)
         finally:
             del self._leases[writer]
+            self._silent.discard(writer)
             await self._rest_if_unused()
             if self._stop.is_set() and self._is_unused:
                 with suppress(OSError):
@@ -153,7 +165,8 @@ class OnDemandFleet:
         self, request: LeaseRequest, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> LeaseGrant | None:
         """Answer a request once its components run. None if the fleet or the command ends first."""
-        is_idle, began = len(self._leases) == 1 and not self._detached, time.monotonic()
+        is_idle = len(self._leases) - len(self._silent) == 1 and not self._detached
+        began = time.monotonic()
         if is_idle and request.fleet not in (None, self._fingerprint):
             self._stop.set()
         async with self._changing:
@@ -184,9 +197,7 @@ class OnDemandFleet:
             lambda one: one.child.is_held and not one.components <= awaited, self._hurry
         )
         if not (self._stop.is_set() or self._detached or any(other.has_roles for other in others)):
-            await self._processes.remove(
-                lambda one: bool(changed_parts(one.fingerprints, request.fingerprints)), self._hurry
-            )
+            await self._processes.remove(lambda one: one.is_outdated_for(request), self._hurry)
         if not self._stop.is_set():
             needed = [name for one in (request, *others) for name in one.components]
             self._processes.start_missing(needed, request)

@@ -11,12 +11,16 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     PATH,
     ROLE,
     SIZE,
+    TOKEN,
     VERSION,
     changed_parts,
+    fingerprints_of,
     fleet_fingerprint,
     process_fingerprints,
 )
 from codeconvoy.orchestrator.hosting.local.job_fleet import check_outdated
+from codeconvoy.orchestrator.hosting.local.leased_processes import LeasedProcess
+from codeconvoy.orchestrator.hosting.local.leases import LeaseRequest
 from codeconvoy.orchestrator.ui.cli.common import is_attended
 from codeconvoy.schemas.errors import Unavailable
 
@@ -70,6 +74,33 @@ def test_a_changed_file(home, name, text, parts):
     before = take()
     (home / name).write_text(text)
     assert changed_parts(before, take()) == parts
+
+
+def test_a_changed_key_in_an_agents_settings(home, monkeypatch):
+    monkeypatch.delenv("ANTHROPIC_API_KEY")
+    monkeypatch.setenv("CLAUDE_CONFIG_DIR", str(home))
+    (home / "settings.json").write_text('{"env": {"ANTHROPIC_API_KEY": "1"}}')
+    before = take()
+    (home / "settings.json").write_text('{"env": {"ANTHROPIC_API_KEY": "2"}}')
+    assert changed_parts(before, take()) == {ROLE + "writer"}
+
+
+def test_a_key_that_a_helper_prints_always_gets_a_new_worker(home, monkeypatch):
+    monkeypatch.delenv("ANTHROPIC_API_KEY")
+    monkeypatch.setenv("CLAUDE_CONFIG_DIR", str(home))
+    (home / "settings.json").write_text('{"apiKeyHelper": "cat ~/key"}')
+    before, notes = take(), []
+    assert changed_parts(fingerprints_of(["git", "writer"], before), take()) == {TOKEN + "writer"}
+    assert not changed_parts(fingerprints_of(["orchestrator"], before), take())
+    check_outdated({TOKEN + "writer"}, notes.append, is_strict=True)  # two jobs may share one
+    assert not notes
+
+
+@pytest.mark.parametrize(("component", "is_outdated"), [("writer", True), ("projector", False)])
+def test_a_worker_that_was_started_without_fingerprints_is_replaced(component, is_outdated):
+    process = LeasedProcess(None, frozenset([component]), {})
+    assert process.is_outdated_for(LeaseRequest((), {}, fingerprints=dict(take()))) is is_outdated
+    assert not process.is_outdated_for(LeaseRequest((), {}))
 
 
 def test_changed_code_is_another_version(home, monkeypatch):

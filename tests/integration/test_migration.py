@@ -82,7 +82,8 @@ def test_jobs_files_and_causes_are_as_the_old_version_printed_them(fleet):
     assert list(jobs) == list(OLD_JOBS)
     for goal, old in OLD_JOBS.items():
         new = jobs[goal]
-        assert_same(old, new, ("job_id", "workspace", "submitted_at", "budget", "units", "commits"))
+        assert_same(old, new, ("job_id", "workspace", "submitted_at", "units", "commits"))
+        assert_same(old["budget"], new["budget"], old["budget"])
         assert_same(old["spent"], new["spent"], old["spent"] or ())
         assert_same(old["tally"], new["tally"], ("resolved", "approvals", "rejections", "tests_run"))
         assert_same(old, new, ("status", "reason", "tasks", "elapsed_seconds") if old["ended"] else ())

@@ -16,6 +16,8 @@ from tests.support.recordings import PREFIX, RECORDINGS, Recording, leaves, run_
 COMMITS = sorted(path.parent.name for path in RECORDINGS.glob("*/after.jsonl"))
 VARIES = r"jobs\[0\]\.elapsed_seconds|audit\.(fields|repeated)"
 """The age of the unfinished job, the size of the states, and outputs that a restart wrote again."""
+AFTER_PAUSE = r"jobs\[0\]\.(updated_at|facts|paused_seconds)|(tasks|conflicts)(\[\d+\])?\.deadline"
+"""If the unfinished job records pauses, the time since the recording is one, and moves its deadlines."""
 ONLY_IN_REDIS = r"why\.calls.*"
 
 
@@ -58,6 +60,8 @@ def run(fleet, recorded):
 def assert_same_answers(fleet, recording, ignored):
     assert fleet.audit().clean, fleet.audit().as_json()  # it also waits for the projection
     differences = []
+    if any("paused_seconds" in str(recorded["json"]) for recorded in recording.outputs("before")):
+        ignored += f"|{AFTER_PAUSE}"
     for recorded in recording.outputs("before"):
         then, now = run(fleet, recorded)
         differences += [

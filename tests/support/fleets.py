@@ -81,6 +81,13 @@ def unique_prefix() -> str:
     return f"t{uuid.uuid4().hex[:10]}"
 
 
+def _last_words(log: str) -> str:
+    """The end of a log. After a crash, also its cause and the thread at fault."""
+    before, crash, threads = log.partition("Fatal Python error")
+    at_fault = threads.partition("Current thread")[2][:LOG_TAIL]
+    return f"{before[-LOG_TAIL:]}{crash}{threads[:LOG_TAIL]}\n{at_fault}"
+
+
 def until(look: Callable[[], T | None], what: str | Callable[[], str], seconds: float = READY_SECONDS) -> T:
     """Look until there is something (no empty text, no 0), and answer it."""
     deadline = time.monotonic() + seconds
@@ -173,7 +180,7 @@ class Member:
         """Wait until it says that it is healthy."""
 
         def healthy() -> bool:
-            assert self.runs, f"{self.name} has ended:\n{self.log()[-LOG_TAIL:]}"
+            assert self.runs, f"{self.name} has ended:\n{_last_words(self.log())}"
             return self.health()[0] == 200
 
         until(healthy, f"{self.name} is healthy")

@@ -46,8 +46,12 @@ def delegated_job(spec: JobSpec, usd: float | None, *, is_sandboxed: bool) -> Jo
 
 
 def key_of_job(spec: JobSpec, head: str) -> str:
-    """Return a key that is the same for the same work on the commit `head`, whatever its budget."""
-    work = replace(spec, ref=head, budget=replace(spec.budget, usd=0))
+    """Return a key that is the same for the same work on the commit `head`, whatever its budget.
+
+    It matters whether uncommitted changes are included, but not which: the caller goes on editing.
+    """
+    start = head if spec.ref == "HEAD" else f"{head} with changes"
+    work = replace(spec, ref=start, budget=replace(spec.budget, usd=0))
     return ids.derived("delegated", msgspec.json.encode(work).decode())
 
 

@@ -14,15 +14,20 @@ from codeconvoy.orchestrator.actions.cancel import cancel, cancel_task
 from codeconvoy.orchestrator.actions.project.goals import choose_ref, job_of_goals, read_project
 from codeconvoy.orchestrator.actions.retry import retry, retry_task
 from codeconvoy.orchestrator.actions.tell import tell, tell_if_job
-from codeconvoy.orchestrator.client.visits import FleetVisit, quietly, visit_fleet
+from codeconvoy.orchestrator.client.visits import FleetVisit, in_thread, quietly, visit_fleet
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
-from codeconvoy.orchestrator.hosting.local.job_fleet import keep_working, preview_here, start_job
+from codeconvoy.orchestrator.hosting.local.job_fleet import (
+    fleet_for_job,
+    hand_over,
+    keep_working,
+    preview_here,
+)
 from codeconvoy.orchestrator.hosting.local.leases import Say, has_fleet, has_history, has_standing_fleet
 from codeconvoy.orchestrator.hosting.local.outages import read_patiently
-from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.job_file.loading import load, roles_asked
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, locate
 from codeconvoy.orchestrator.views.job_report import JobEvent, JobReport, events_between, report_of
 from codeconvoy.orchestrator.views.job_result import JobDiff, read_job_diff
@@ -199,12 +204,17 @@ class AsyncClient:
         return visit_fleet(self._settings, self._say, writes=writes)
 
     async def _submit(self, spec: JobSpec, key: str = "") -> str:
-        def submit() -> str:
-            settings, say = self._settings, self._say
-            looked = preview_here(settings, spec, say, runs_here=not has_standing_fleet(settings))
-            return start_job(settings, looked, say, key=key).job_id
-
-        return await asyncio.to_thread(quietly, submit)
+        """Start a job. A thread can't be cancelled, so each step has its own: Ctrl-C prevents the next."""
+        settings, say = self._settings, self._say
+        looked = await asyncio.to_thread(
+            lambda: preview_here(settings, spec, say, runs_here=not has_standing_fleet(settings))
+        )
+        fleet = fleet_for_job(settings, roles_asked(looked.spec), looked.spec.parallel, say, lingers=True)
+        async with in_thread(fleet) as kind:
+            started = await asyncio.to_thread(
+                quietly, partial(hand_over, settings, kind, looked, say, key=key)
+            )
+        return started.job_id
 
     async def _go_on(
         self, visit: FleetVisit, job: JobState, successor: JobSpec | None, taken_by: str = ""

@@ -47,7 +47,7 @@ async def visit_fleet(settings: Settings, say: Say, *, writes: bool = False) -> 
     """
     try:
         async with (
-            _in_thread(stored_lease(settings, say, writes=writes, lingers=True)) as grant,
+            in_thread(stored_lease(settings, say, writes=writes, lingers=True)) as grant,
             connect(settings, os.environ) as fleet,
         ):
             await check_partitions(fleet.bus, fleet.topics)
@@ -63,7 +63,7 @@ def quietly(work: Callable[[], T]) -> T:
 
 
 @asynccontextmanager
-async def _in_thread(context: AbstractContextManager[T]) -> AsyncIterator[T]:
+async def in_thread(context: AbstractContextManager[T]) -> AsyncIterator[T]:
     """Enter and leave a blocking context in a thread. A caller that is cancelled does not wait for either."""
     entered, is_done = Future[T](), threading.Event()
     entered.set_running_or_notify_cancel()  # so that it can't be cancelled

@@ -3,10 +3,12 @@
 import asyncio
 import json
 import signal
+import threading
 
 import pytest
 
 from codeconvoy.orchestrator.client import AsyncClient, BadInput, Client, GoalState, JobStatus
+from codeconvoy.orchestrator.hosting.local import job_fleet
 from tests.support.handed_work import ASKING, STUCK, git, project, script_fleet, use_environment
 from tests.support.waits import WAIT_SECONDS
 
@@ -63,6 +65,26 @@ def test_a_job_file_is_cancelled_and_retried_with_a_rule(repo):
 
     result = asyncio.run(scenario())
     assert result.has_succeeded and git(repo, "show", f"{result.branch}:late.txt") == "late\n"
+
+
+def test_a_start_that_is_cancelled_while_the_fleet_starts_submits_nothing(repo, monkeypatch):
+    is_starting, is_up = threading.Event(), threading.Event()
+
+    def start_slowly(*arguments):
+        is_starting.set()
+        is_up.wait(WAIT_SECONDS)
+
+    async def scenario():
+        start = asyncio.create_task(AsyncClient(repo).start("Never wanted"))
+        await asyncio.to_thread(is_starting.wait, WAIT_SECONDS)
+        start.cancel()
+        await asyncio.wait([start])
+        is_up.set()
+
+    monkeypatch.setattr(job_fleet, "_report_capacity", start_slowly)
+    asyncio.run(scenario())  # which waits for the threads that work
+    Client(repo).wait(Client(repo).start("One"), WAIT_SECONDS)
+    assert "Never wanted" not in [job.title for job in Client(repo).jobs()]
 
 
 def test_a_campaign(repo):

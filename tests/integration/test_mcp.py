@@ -8,6 +8,7 @@ import sys
 import mcp
 import pytest
 
+from codeconvoy.orchestrator.actions import tell
 from codeconvoy.orchestrator.client import Client
 from codeconvoy.orchestrator.ui.mcp import calls
 from codeconvoy.orchestrator.ui.mcp.server import make_server
@@ -74,7 +75,8 @@ def test_a_job_outlives_its_server_and_no_repeated_call_pays_twice(fleet, repo):
         assert (await tools("tell", id=question["task"], text="PostgreSQL"))["job"] == job
         ended = await tools.wait_for(job)
         assert ended["status"] == "succeeded" and git(repo, "show", f"{ended['branch']}:db.txt") == "pg\n"
-        assert (await tools("tell", id=question["task"], text="PostgreSQL"))["job"] == job
+        told = await tools("tell", id=question["task"], text="PostgreSQL")
+        assert (told["job"], told["is_repeated"]) == (job, True)
         assert (await tools("diff", job=job))["data"]["patch"].endswith("+pg\n")
         assert (await tools("why", job=job, path="db.txt", line=1))["task"] == question["task"]
         assert (await tools("status"))["data"]["jobs"][0]["job"] == job
@@ -129,7 +131,7 @@ def test_limits_and_commands_can_not_be_changed(repo):
     with_tools(make_server(repo), scenario)
 
 
-def test_start_returns_before_the_fleet_answers_and_wait_reports_why_it_failed(repo, monkeypatch):
+def test_start_returns_before_the_fleet_answers_and_wait_reports_why_it_failed(fleet, repo, monkeypatch):
     monkeypatch.setenv("CONVOY_PARTITIONS", "3")
 
     async def scenario(tools):
@@ -140,8 +142,47 @@ def test_start_returns_before_the_fleet_answers_and_wait_reports_why_it_failed(r
         assert (
             "it has not started" in result.content[0].text and "CONVOY_PARTITIONS=4" in result.content[0].text
         )
+        return job
 
-    with_tools(make_server(repo), scenario)
+    job = with_tools(make_server(repo), scenario)
+    use_environment(monkeypatch, fleet.environment)
+    [failed] = with_tools(make_server(repo), lambda tools: tools("status"))["data"]["not_started"]
+    assert failed["job"] == job and "CONVOY_PARTITIONS=4" in failed["status"]
+
+
+def test_the_notes_of_a_launch_come_with_the_first_result_of_wait(fleet, repo, tmp_path, monkeypatch):
+    job = Client(repo).wait(Client(repo).start("One"), WAIT_SECONDS).job_id
+    monkeypatch.setenv("CONVOY_DATA", str(tmp_path))
+    (tmp_path / "logs").mkdir()
+    (tmp_path / f"logs/start-{job}.log").write_text("Job 5f0c was interrupted.\nThe fleet has the job.\n")
+
+    async def scenario(tools):
+        return [(await tools("wait", job=job))["data"].get("notes") for _ in range(2)]
+
+    assert with_tools(make_server(repo), scenario) == [["Job 5f0c was interrupted."], None]
+
+
+def test_a_message_that_crosses_the_end_of_its_job_gets_no_new_budget(fleet, repo, monkeypatch):
+    convoy = Client(repo)
+    *_, last = convoy.events(convoy.start(ASKING, budget=100))
+    [question] = last.job.questions
+    monkeypatch.setattr(tell, "takes_messages", lambda job: True)  # as if the projection lagged behind
+
+    async def scenario(tools):
+        return await tools.wait_for((await tools("tell", id=question.task_id, text="PostgreSQL"))["job"])
+
+    ended = with_tools(make_server(repo), scenario)
+    assert fleet.job(ended["job"]).spec.budget.usd == 5
+    assert git(repo, "show", f"{ended['branch']}:db.txt") == "pg\n"
+
+
+@pytest.mark.parametrize("at_first", [None, "budget = -1"])
+def test_an_agent_can_not_supply_the_convoy_toml(repo, at_first):
+    file = repo / "convoy.toml"
+    file.write_text(at_first) if at_first else file.unlink()
+    server = make_server(repo)
+    file.write_text(DEFAULTS)
+    assert "restart this session" in with_tools(server, lambda tools: tools.refusal("start", goals=["One"]))
 
 
 def test_the_server_has_no_tools_in_a_sandbox(fleet, repo):

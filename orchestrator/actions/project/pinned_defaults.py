@@ -9,13 +9,13 @@ from codeconvoy.schemas.errors import BadInput
 
 
 class PinnedDefaults:
-    """The first valid convoy.toml that was found for a folder."""
+    """The convoy.toml that a folder has at the start. One that appears later may be the caller's own."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._first: tuple[Path, JobDefaults] | None = None
         with suppress(BadInput):  # each later call reports it
-            self.read()
+            self._first = self._find()
 
     def read(self) -> tuple[Path, JobDefaults]:
         """Return the file and its defaults.
@@ -23,12 +23,16 @@ class PinnedDefaults:
         Raises:
             BadInput: there is none, it is invalid, or it has changed.
         """
+        if (found := self._find()) != self._first:
+            reason = f"it {'has changed' if self._first else 'was written'} since this server started"
+            raise BadInput(FILE_NAME, reason, "Ask the user to read the file, and to restart this session")
+        return found
+
+    def _find(self) -> tuple[Path, JobDefaults]:
         file, defaults = find_defaults(self.directory, find_root(self.directory))
         if file is None:
             reason = f"{self.directory} has none, so nobody has chosen an agent, a check and a budget"
-            raise BadInput(FILE_NAME, reason, "Ask the user to run `convoy init` in the repository")
-        self._first = self._first or (file, defaults)
-        if self._first != (file, defaults):
-            remedy = "Undo that, or ask the user to read the file and to restart this session"
-            raise BadInput(FILE_NAME, "it has changed since this server first read it", remedy)
-        return self._first
+            raise BadInput(
+                FILE_NAME, reason, "Ask the user to run `convoy init`, and to restart this session"
+            )
+        return file, defaults

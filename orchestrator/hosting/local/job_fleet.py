@@ -107,25 +107,30 @@ def start_job(
         BadInput: the job is refused, or one of its roles can't run on this machine.
         Unavailable: the fleet does not start, or does not answer.
     """
+    with fleet_for_job(
+        settings, roles_asked(looked.spec), looked.spec.parallel, say, lingers=lingers
+    ) as kind:
+        return hand_over(settings, kind, looked, say, lingers=lingers, key=key)
+
+
+def hand_over(
+    settings: Settings, kind: FleetKind, looked: Preview, say: Say, *, lingers: bool = True, key: str = ""
+) -> StartedJob:
+    """Do what `start_job` does, inside of `fleet_for_job`."""
 
     def detach(job_id: str) -> None:
         with lease(settings, (), say, job_id, lingers=lingers) as grant:
             if grant is None and settings.notify:
                 say("Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY")
 
-    async def start(kind: FleetKind) -> StartedJob:
+    async def start() -> StartedJob:
         async with connect(settings, os.environ) as fleet:
             job_id = await submit_job(fleet, looked, say, is_starting=kind is not FleetKind.STANDING, key=key)
             await asyncio.to_thread(detach, job_id)
             return StartedJob(job_id, await workspace_of(fleet, looked, job_id), kind)
 
-    roles, parallel = roles_asked(looked.spec), looked.spec.parallel
-    with (
-        fleet_for_job(settings, roles, parallel, say, lingers=lingers) as kind,
-        printing_outages(settings, say),
-        _redis_errors(),
-    ):
-        return asyncio.run(start(kind))
+    with printing_outages(settings, say), _redis_errors():
+        return asyncio.run(start())
 
 
 def keep_working(settings: Settings, job_id: str, spec: JobSpec, say: Say) -> None:

@@ -62,14 +62,16 @@ class ToolCalls:
         deadline = clock() + WAIT_SECONDS
         if notes := await self._client.wait_for_launch(job, WAIT_SECONDS):
             return self._results.starting(job, notes)
-        return self._results.job(await self._client.wait(job, deadline - clock()))
+        report = await self._client.wait(job, deadline - clock())
+        return self._results.job(report, notes=self._client.take_notes(report.job_id))
 
     async def status(self, job: str, task: str, offset: int) -> object:
         """Describe all jobs, one job, or one of its tasks."""
         if task and not job:
             raise BadInput("job", "it is missing", "Give the job of that task")
         if not job:
-            return self._results.jobs(await self._client.jobs(), offset)
+            reports = await self._client.jobs()
+            return self._results.jobs(reports, self._client.launches_beside(reports), offset)
         if notes := await self._client.wait_for_launch(job, 0):
             return self._results.starting(job, notes)
         report = await self._client.status(job)
@@ -87,8 +89,10 @@ class ToolCalls:
 
     async def tell(self, wanted: str, text: str) -> object:
         """Send a message, an answer or a rule."""
-        job_id = await self._change(lambda: self._client.tell(wanted, text), "tell", wanted, text)
-        return self._results.continued(job_id)
+        job_id, is_repeated = await self._change(
+            lambda: self._client.tell_once(wanted, text), "tell", wanted, text
+        )
+        return self._results.continued(job_id, is_repeated=is_repeated)
 
     async def retry(self, wanted: str) -> object:
         """Continue a job or a task."""

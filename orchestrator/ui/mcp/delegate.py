@@ -19,8 +19,8 @@ from codeconvoy.orchestrator.client import AsyncClient, JobReport
 from codeconvoy.orchestrator.client.visits import FleetVisit
 from codeconvoy.orchestrator.hosting.local.job_fleet import preview_here
 from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
-from codeconvoy.orchestrator.ui.mcp.launches import Launches
-from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job_or_task
+from codeconvoy.orchestrator.ui.mcp.launches import Launch, Launches
+from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -48,6 +48,7 @@ class Delegate(AsyncClient):
         self._defaults, self._launches = defaults, Launches(self._settings.data)
         self._continuing = asyncio.Lock()
         """Held while the rest of a budget is handed out."""
+        self._noted: set[str] = set()
 
     async def launch(
         self, goals: Sequence[str], until: str | None, budget: float | None, include_uncommitted: bool
@@ -88,13 +89,25 @@ class Delegate(AsyncClient):
                 raise launch.failure from None
         return ()
 
-    @override
-    async def tell(self, task_or_job: str, text: str, *, budget: float | None = None) -> str:
+    def take_notes(self, job_id: str) -> Sequence[str]:
+        """Return the notes of a job's launch once. They may warn of costs, or of a broker that forgets."""
+        if job_id in self._noted or (launch := self._launches.find(job_id)) is None:
+            return ()
+        self._noted.add(job_id)
+        return launch.notes
+
+    def launches_beside(self, reports: Sequence[JobReport]) -> list[Launch]:
+        """Return the launches of the jobs that the fleet lacks."""
+        known = {report.job_id for report in reports}
+        return [launch for launch in self._launches.unfinished() if launch.job_id not in known]
+
+    async def tell_once(self, task_or_job: str, text: str) -> tuple[str, bool]:
+        """Return the job to wait for, and whether it had the text already, so that nothing was sent."""
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
         async with self._continuing, self._visit() as visit:
             job, task = await self._find_own(visit, task_or_job, prefers_task=True)
             known = job_with_text(job, task, text, await visit.fleet.jobs().jobs())
-            return known or await super().tell(task_or_job, text, budget=budget)
+            return known or await self.tell(task_or_job, text), bool(known)
 
     @override
     async def retry(self, task_or_job: str, *, budget: float | None = None) -> str:
@@ -114,10 +127,15 @@ class Delegate(AsyncClient):
     async def _go_on(
         self, visit: FleetVisit, job: JobState, successor: JobSpec | None, taken_by: str = ""
     ) -> str:
+        if taken_by not in ("", job.job_id):
+            # The job has ended while a message was on its way, so the fleet has given it a whole new budget.
+            await super().cancel(taken_by, "it is started again with the rest of the budget")
+            return await super().retry(taken_by)
         if successor is not None:
             limit = self._defaults.read()[1].budget
             successor = delegated_successor(successor, job, await visit.fleet.jobs().jobs(), limit)
-        return await super()._go_on(visit, job, successor, taken_by)
+        job_id = await super()._go_on(visit, job, successor, taken_by)
+        return (await find_job(visit.fleet.jobs(), job_id)).job_id  # the next call must see its budget
 
     async def _find_own(
         self, visit: FleetVisit, wanted: str, *, prefers_task: bool = False

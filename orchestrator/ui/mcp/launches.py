@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,15 +24,16 @@ from codeconvoy.schemas.job_spec import JobSpec
 
 _ACCEPTED = "The fleet has the job."
 _NOTES = 3
+_LISTED_SECONDS = 7 * 24 * 3_600
 
 
 @dataclass(frozen=True, slots=True)
 class Launch:
     """The state of a process that starts a job."""
 
+    job_id: str
     is_running: bool
     notes: Sequence[str]
-    """Its last lines."""
     failure: Unavailable | None
 
 
@@ -69,14 +71,24 @@ class Launches:
         logs = [log for log in (self._data / LOGS).glob("start-*.log") if log.name.startswith(f"start-{job}")]
         if not job or len(logs) != 1:
             return None
-        [log] = logs
+        return self._read(logs[0])
+
+    def unfinished(self) -> list[Launch]:
+        """Return the recent launches that are running or have failed, the latest first."""
+        written = {log: log.stat().st_mtime for log in (self._data / LOGS).glob("start-*.log")}
+        recent = (log for log in written if written[log] > time.time() - _LISTED_SECONDS)
+        launches = map(self._read, sorted(recent, key=written.__getitem__, reverse=True))
+        return [one for one in launches if one.is_running or one.failure]
+
+    def _read(self, log: Path) -> Launch:
         is_running = (log in self._processes and self._processes[log].poll() is None) or is_locked(log)
         lines = log.read_text(errors="replace").splitlines()
         failure = None
         if not is_running and _ACCEPTED not in lines:
             reason = f"it has not started: {' '.join(lines[-_NOTES:]) or 'its process was killed'}"
             failure = Unavailable("job", reason, f"Call start again once that is corrected. See {log}")
-        return Launch(is_running, lines[-_NOTES:], failure)
+        notes = list(dict.fromkeys(line for line in lines if line != _ACCEPTED))
+        return Launch(log.stem.removeprefix("start-"), is_running, notes, failure)
 
 
 def _start(key: str) -> None:

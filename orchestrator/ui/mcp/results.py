@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.mcp.delegate import Launched
+from codeconvoy.orchestrator.ui.mcp.launches import Launch
 from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.goals import GoalState
 from codeconvoy.orchestrator.views.history.history import Causes
@@ -42,32 +43,48 @@ class ToolResults:
         """Format the result of `start`."""
         own: Json = {"job": launched.job_id, "is_repeated": launched.is_repeated, "next": "Call wait."}
         if launched.is_repeated:
-            own["next"] = "These goals were started on this commit before, so nothing new is. Call wait."
-        else:
-            own["budget_usd"] = launched.spec.budget.usd or "no limit"
+            own["next"] = (
+                "These goals were started on this commit before. That job keeps its budget and its files, "
+                "and no other is started. Call wait."
+            )
+            return own
+        own["budget_usd"] = launched.spec.budget.usd or "no limit"
         return _result(own, {"notes": [self._text(note, TEXT_BYTES) for note in launched.notes]})
 
     def starting(self, job: str, notes: Sequence[str]) -> Json:
         """Format a job that no fleet has yet."""
         own = {"job": job, "status": "starting", "has_ended": False, "next": "Call wait."}
-        return _result(own, {"notes": [self._text(note, TEXT_BYTES) for note in notes]})
+        return _result(own, {"latest_note": self._text(notes[-1], TEXT_BYTES)})
 
-    def continued(self, job_id: str) -> Json:
+    def continued(self, job_id: str, *, is_repeated: bool = False) -> Json:
         """Format the result of `tell` or `retry`."""
+        if is_repeated:
+            return {
+                "job": job_id,
+                "is_repeated": True,
+                "next": "This job has that text already, so nothing was sent. Call wait.",
+            }
         return {"job": job_id, "next": "Call wait with this job."}
 
-    def jobs(self, reports: Sequence[JobReport], offset: int) -> Json:
-        """Format a list of jobs."""
+    def jobs(self, reports: Sequence[JobReport], launches: Sequence[Launch], offset: int) -> Json:
+        """Format a list of jobs, and the launches that have not led to one."""
         cut: list[str] = []
         jobs = [
             {"job": one.job_id, "status": one.status, "title": self._text(one.title)}
             | ({"needs_user": True} if one.requests else {})
             for one in _page(reports, offset, "jobs", cut)
         ]
-        return _result({"jobs": len(reports), "cut": cut}, {"jobs": jobs})
+        others = [
+            {
+                "job": one.job_id,
+                "status": self._text(one.failure.reason if one.failure else "starting", TEXT_BYTES),
+            }
+            for one in _first(launches, "jobs that have not started", cut)
+        ]
+        return _result({"jobs": len(reports), "cut": cut}, {"not_started": others, "jobs": jobs})
 
-    def job(self, report: JobReport, offset: int = 0) -> Json:
-        """Format a job, with its most urgent goals first."""
+    def job(self, report: JobReport, offset: int = 0, notes: Sequence[str] = ()) -> Json:
+        """Format a job, with its most urgent goals first. `notes` are those of its launch."""
         cut: list[str] = []
         goals = sorted(report.goals, key=lambda goal: list(GoalState).index(goal.state))
         data = {
@@ -96,6 +113,7 @@ class ToolResults:
                 for one in _page(goals, offset, "goals", cut)
             ],
             "warnings": [self._text(one, TEXT_BYTES) for one in _first(report.warnings, "warnings", cut)],
+            "notes": [self._text(one, 2 * LINE_BYTES) for one in _first(notes, "notes", cut, GOALS)],
         }
         states = [goal.state for goal in goals]
         own = {
@@ -198,10 +216,10 @@ def _result(own: Json, data: Json) -> Json:
     return own | {"notice": NOTICE, "data": data} if data else own
 
 
-def _first(items: Sequence[T], name: str, cut: list[str]) -> Sequence[T]:
-    if len(items) > OTHERS:
-        cut.append(f"{len(items) - OTHERS:,} more {name}")
-    return items[:OTHERS]
+def _first(items: Sequence[T], name: str, cut: list[str], most: int = OTHERS) -> Sequence[T]:
+    if len(items) > most:
+        cut.append(f"{len(items) - most:,} more {name}")
+    return items[:most]
 
 
 def _page(items: Sequence[T], offset: int, name: str, cut: list[str]) -> Sequence[T]:
@@ -223,7 +241,8 @@ def _next_steps(report: JobReport) -> Iterator[str]:
     if not report.has_ended:
         yield "The job goes on: call wait."
     elif report.has_succeeded:
-        yield f"Read the diff, and report any warnings. If the user wants it merged: `convoy apply {short}`."
+        yield "Read the diff. Report any warnings, and its notes, which name what is left undone."
+        yield f"If the user wants it merged: `convoy apply {short}`."
     elif report.status is JobStatus.BUDGET_EXHAUSTED:
         yield f"Work is left. Only the user can allow more: `convoy retry {short} --budget DOLLARS`."
     else:

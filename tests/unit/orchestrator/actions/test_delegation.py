@@ -74,5 +74,6 @@ def test_a_finder_needs_the_sandbox():
 
 def test_only_other_work_or_another_commit_has_another_key():
     key = key_of_job(spec(5), "head")
-    assert key == key_of_job(spec(2, ref="uncommitted"), "head")
+    assert key == key_of_job(spec(2), "head")
+    assert key != key_of_job(spec(5, ref="draft"), "head") == key_of_job(spec(5, ref="later draft"), "head")
     assert key not in (key_of_job(spec(5), "next"), key_of_job(spec(5, check="make"), "head"))

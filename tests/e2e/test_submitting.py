@@ -36,8 +36,8 @@ def job(tmp_path: Path) -> dict[str, Any]:
 
 
 def run(fleet: Fleet, argv: Sequence[str], directory: Path) -> "subprocess.CompletedProcess[str]":
-    """Run another program beside a fleet."""
-    environment = {**os.environ, **fleet.environment}
+    """Run another program beside a fleet, which may have the PATH of an earlier test."""
+    environment = {**os.environ, **fleet.environment, "PATH": os.environ["PATH"]}
     return subprocess.run(
         argv,
         env=environment,

@@ -9,6 +9,7 @@ import msgspec
 from codeconvoy.orchestrator.fleet.client import write
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.task_commands import read_command
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.commands import TaskCommand
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.submissions import SubmissionAnswer
@@ -52,7 +53,7 @@ async def _answer(
         for record in await reader.read(at, position, 100, min(left, 1.0)):
             position = record.offset + 1
             if record.key == key:
-                return msgspec.json.decode(record.value, type=SubmissionAnswer)
+                return decoding.from_json(record.value, type=SubmissionAnswer)
     return None
 
 

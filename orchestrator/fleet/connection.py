@@ -21,6 +21,7 @@ from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
 from codeconvoy.orchestrator.fleet.redis_client import check_redis, open_redis
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.orchestrator.fleet.telemetry import tracing
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.encoding.registry import ConfluentRegistry
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
@@ -91,7 +92,7 @@ def read_connection(data: Path) -> Connection | None:
     """
     path = data / FLEET_FILE
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Connection) if is_locked(path) else None
+        return decoding.from_json(path.read_bytes(), type=Connection) if is_locked(path) else None
     except FileNotFoundError:
         return None
     except (OSError, msgspec.DecodeError) as error:

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, BusError, Flaw, Undecodable
 from codeconvoy.schemas.job_facts import JobFact
@@ -72,7 +73,7 @@ def remember_migration(data: Path, kafka: str, old: str, new: str) -> None:
 
 def _read(data: Path) -> dict[str, dict[str, str]]:
     try:
-        return msgspec.json.decode((data / _FILE).read_bytes(), type=dict[str, dict[str, str]])
+        return decoding.from_json((data / _FILE).read_bytes(), type=dict[str, dict[str, str]])
     except OSError:  # without the new prefix, the old topics are refused
         return {}
     except msgspec.DecodeError as error:

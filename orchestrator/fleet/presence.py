@@ -11,6 +11,7 @@ import msgspec
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.agents.coding.subscriptions import uses_subscription, vendor_servers
@@ -64,7 +65,7 @@ async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
 async def running_workers(fleet: Fleet, roles: Iterable[str]) -> Mapping[str, Presence]:
     """Return those of the roles whose worker was running within the last `KEEP_SECONDS`."""
     found = {role: await fleet.redis.get(_key(fleet, role)) for role in roles}
-    return {role: msgspec.json.decode(raw, type=Presence) for role, raw in found.items() if raw}
+    return {role: decoding.from_json(raw, type=Presence) for role, raw in found.items() if raw}
 
 
 def _key(fleet: Fleet, role: str) -> str:

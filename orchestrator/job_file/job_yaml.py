@@ -13,6 +13,7 @@ import msgspec
 import yaml
 from msgspec import inspect
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.deprecated.notices import warn_deprecated
 from codeconvoy.schemas.errors import BadInput
@@ -73,7 +74,7 @@ def as_spec(raw: object) -> JobSpec:
     if isinstance(named := checked.get("check"), dict):
         checked = {**checked, "check": join_checks(named)}
     try:
-        return msgspec.convert(checked, JobSpec)
+        return decoding.convert(checked, JobSpec)
     except msgspec.ValidationError as error:
         raise _explained(checked, error) from error
 
@@ -227,7 +228,7 @@ def _blamed(raw: dict[str, Any], holder: dict[str, Any], name: str, complaint: s
 
 def _complaint(raw: dict[str, Any]) -> str:
     try:
-        msgspec.convert(raw, JobSpec)
+        decoding.convert(raw, JobSpec)
     except msgspec.ValidationError as error:
         return str(error)
     return ""

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.commands import AnswerCommand, RuleCommand, TaskCommand, TellCommand
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.messages import MAX_MESSAGE_BYTES
@@ -23,7 +24,7 @@ def read_command(fields: Mapping[str, object]) -> TaskCommand:
         BadInput: a field is missing, unknown or wrong.
     """
     try:
-        command: TaskCommand = msgspec.convert(fields, TaskCommand)
+        command: TaskCommand = decoding.convert(fields, TaskCommand)
     except (msgspec.ValidationError, UnicodeError) as error:
         raise BadInput("command", str(error), _FIELDS) from error
     for name in ("job_id", "task_id", "by"):

@@ -12,6 +12,7 @@ from math import gcd
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.job.state import NO_TURN, JobState
 from codeconvoy.schemas.job.work_kinds import kind_of, lane_of
 from codeconvoy.schemas.job_spec import JobSpec
@@ -45,7 +46,7 @@ class TurnCounter:
 def turns_in(headers: Mapping[str, bytes]) -> Mapping[str, int] | None:
     """Return the first turns that a record carries; None if its header is missing or damaged."""
     try:
-        turns = msgspec.json.decode(headers.get(TURNS_HEADER, b""), type=dict[str, int])
+        turns = decoding.from_json(headers.get(TURNS_HEADER, b""), type=dict[str, int])
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None
     return {role: turn for role, turn in turns.items() if 0 <= turn < 2**62}

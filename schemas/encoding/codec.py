@@ -23,6 +23,7 @@ import fastavro
 import msgspec
 from fastavro.schema import fingerprint, to_parsing_canonical_form
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.dead_letters import DeadLetter
 from codeconvoy.schemas.encoding.record_rules import problem
 from codeconvoy.schemas.errors import Flaw, TooLarge, Undecodable, Unencodable
@@ -263,7 +264,7 @@ def _read_body(value: bytes, start: int, writer: _WriterSchema, kind: type[R]) -
     plain = _read_builtins(value, start, writer)
     _tag(plain, _UNIONS[writer.kind])
     try:
-        return msgspec.convert(plain, kind)
+        return decoding.convert(plain, kind)
     except msgspec.ValidationError as error:
         raise Undecodable(Flaw.WRONG_TYPES, str(error)) from error
 

@@ -17,6 +17,7 @@ from collections.abc import Sequence
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.job_spec import TaskSpec
@@ -132,7 +133,7 @@ class CommandAgent(Agent):
 
     def _answer(self, context: Context, out: bytes, tail: str) -> tuple[Answer | None, tuple[Mismatch, ...]]:
         try:
-            output = msgspec.json.decode(out, type=ProgramAnswer)
+            output = decoding.from_json(out, type=ProgramAnswer)
         except msgspec.MsgspecError as error:
             note = f" (stderr: {tail})" if tail else ""
             raise AgentError(f"{self._argv[0]}: its output is no answer: {error}{note}") from error

@@ -17,6 +17,7 @@ import msgspec
 from redis.asyncio import Redis
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.events import Usage
 from codeconvoy.workers.llm.provider import Call, Message, Origin
 from codeconvoy.workers.redact import Redact
@@ -158,7 +159,7 @@ class TranscriptEntry(msgspec.Struct, frozen=True, kw_only=True):
     text: str
 
 
-_BATCHES = msgspec.msgpack.Decoder(tuple[str, tuple[TranscriptEntry, ...]])
+_BATCHES = msgspec.msgpack.Decoder(decoding.analysed(tuple[str, tuple[TranscriptEntry, ...]]))
 
 
 class PromptStore(Protocol):
@@ -211,7 +212,7 @@ class RedisPrompts(PromptStore):
     async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]:
         with reached():
             found = await cast("Any", self._redis.lrange(self._key("calls", workspace, task_id), 0, -1))
-        return tuple(msgspec.msgpack.decode(entry, type=KeptCall) for entry in found)
+        return tuple(decoding.from_msgpack(entry, type=KeptCall) for entry in found)
 
     @override
     async def prompt(self, workspace: str, sha: str) -> KeptPrompt | None:
@@ -259,7 +260,7 @@ class RedisPrompts(PromptStore):
     async def _text(self, workspace: str, sha: str, kind: type[T]) -> T | None:
         with reached():
             raw = await cast("Any", self._redis.get(self._key("text", workspace, sha)))
-        return msgspec.msgpack.decode(zlib.decompress(raw), type=kind) if raw else None
+        return decoding.from_msgpack(zlib.decompress(raw), type=kind) if raw else None
 
     def _accounts(self) -> tuple[str, str]:
         """Return the Redis keys that record the age and the size of each entry."""

@@ -10,6 +10,7 @@ from functools import lru_cache
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.workers.agents.codemod.agents import DEFAULT_TARGET
@@ -109,7 +110,7 @@ def _prefixes() -> list[str]:
     """Return the prefixes of ruff's rule codes, for a remedy; none if its list can't be read."""
     listed = run_ruff("linter", "--output-format", "json").check().stdout
     try:
-        linters = msgspec.json.decode(listed, type=tuple[_Linter, ...])
+        linters = decoding.from_json(listed, type=tuple[_Linter, ...])
     except msgspec.MsgspecError:
         return []
     found = ((one.prefix,) if one.prefix else (part.prefix for part in one.categories) for one in linters)

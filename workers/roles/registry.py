@@ -34,6 +34,7 @@ from typing import TypeVar
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.roles import CODING_AGENT, NextProvider, Role, RoleKind
@@ -157,7 +158,7 @@ def load_roles(toml: Path | None = None) -> Mapping[str, Role]:
 def _table(content: object, shape: type[T], field: str) -> T:
     """Return a table of the file, checked; an error names the field inside it."""
     try:
-        return msgspec.convert(content, shape)
+        return decoding.convert(content, shape)
     except msgspec.ValidationError as error:
         reason, _, place = str(error).partition(" - at `$")
         remedy = "Correct the value"

@@ -13,6 +13,7 @@ from typing import Annotated
 import msgspec
 
 from codeconvoy.orchestrator.job_file.job_yaml import as_spec, did_you_mean
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs, from_top
 from codeconvoy.schemas.job_spec import MAX_PARALLEL
@@ -125,13 +126,13 @@ def read_defaults(path: Path) -> JobDefaults:
         if key == "services":
             _check_services(path, value)
         try:
-            msgspec.convert({key: value}, JobDefaults)
+            decoding.convert({key: value}, JobDefaults)
         except msgspec.ValidationError as error:
             raise BadInput(str(path), f"{key} can't be {value!r}", f"{key}: {_MEANINGS[key]}") from error
         if isinstance(value, str) and "\0" in value:
             raise BadInput(str(path), f"{key} contains a NUL character", remedy)
     compile_globs(values.get("protect", ()), f"{path}: protect")
-    return msgspec.convert(values, JobDefaults)
+    return decoding.convert(values, JobDefaults)
 
 
 def _check_services(path: Path, value: object) -> None:

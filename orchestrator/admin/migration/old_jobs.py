@@ -5,11 +5,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-import msgspec
 from msgspec.structs import replace
 
 from codeconvoy.orchestrator.admin.migration.old_records import OldFact
-from codeconvoy.schemas import ids
+from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.deprecated.job_fields import current_fields
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
@@ -56,7 +55,7 @@ class OldJob:
         before_end = takewhile(lambda fact: fact not in self._facts["JobFinished"], facts)
         self.ended_at = max(fact.timestamp for fact in (submitted, *before_end))
         fields, _ = current_fields(submitted.payload["spec"])
-        spec = msgspec.convert(fields, JobSpec)
+        spec = decoding.convert(fields, JobSpec)
         workspace = spec.workspace or workspace_for(spec.repository, spec.ref)
         # Each job had a branch of its own. Now the branch belongs to the workspace.
         self.spec = replace(spec, workspace=workspace, branch="")
@@ -102,7 +101,7 @@ class OldJob:
         for tasks in units.values():
             progress = self._progress_of(tasks)
             yield from (replace(task, unit_progress=progress) for task in tasks)
-        yield from (msgspec.convert(one, CallBegun | CallEnded) for one in self._calls())
+        yield from (decoding.convert(one, CallBegun | CallEnded) for one in self._calls())
 
     def _all(self, *types: str) -> list[dict[str, Any]]:
         return [fact.payload for name in types for fact in self._facts[name]]
@@ -133,7 +132,7 @@ class OldJob:
     def _units(self) -> Mapping[str, Sequence[TaskSpec]]:
         planned = [task for plan in self._results("Planned") for task in plan["tasks"]]
         units = defaultdict[str, list[TaskSpec]](list)
-        for task in msgspec.convert(planned, list[TaskSpec]) or self.spec.tasks:
+        for task in decoding.convert(planned, list[TaskSpec]) or self.spec.tasks:
             units[task.path if task.kind is TaskKind.EDIT else f"{task.path}#{task.role}"].append(task)
         for path in (file["path"] for result in self.imports for file in result["files"]):
             units.setdefault(path, [TaskSpec(role=role, path=path) for role in self.spec.pipeline.generate])
@@ -168,7 +167,7 @@ class OldJob:
             return replace(task, progress=WorkProgress.FAILED, reason=answer["reason"])
         files = [file["path"] for file in answer["result"].get("files", ()) if file["event_id"]]
         result = {**answer["result"], "files": files, "change": 0, "summary": ""}
-        return replace(task, result=msgspec.convert(result, Result))
+        return replace(task, result=decoding.convert(result, Result))
 
     def _progress_of(self, tasks: Sequence[TaskRestored]) -> WorkProgress:
         """Return how far a unit came. No fact states that, so it is concluded from the unit's tasks."""

@@ -12,6 +12,7 @@ import fastavro
 import msgspec
 from fastavro.schema import fingerprint, to_parsing_canonical_form
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.encoding.codec import Registry
 from codeconvoy.schemas.events import Usage
 
@@ -109,7 +110,7 @@ class OldCodec:
             plain = fastavro.schemaless_reader(
                 source, schema, None, return_record_name=True, return_record_name_override=True
             )
-            return msgspec.convert(_tagged(plain), kind)
+            return decoding.convert(_tagged(plain), kind)
         except (EOFError, ValueError, LookupError, OverflowError):
             return None
 

@@ -20,6 +20,7 @@ from typing import Annotated
 import msgspec
 import psutil
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 
 READY_SECONDS = 60.0
@@ -112,7 +113,7 @@ def _look(name: str, process: psutil.Process) -> _Note | None:
 
 def _read_note(path: Path) -> _Note | None:
     with suppress(FileNotFoundError, msgspec.DecodeError):
-        return msgspec.json.decode(path.read_bytes(), type=_Note)
+        return decoding.from_json(path.read_bytes(), type=_Note)
     return None
 
 

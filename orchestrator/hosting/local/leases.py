@@ -32,6 +32,7 @@ from codeconvoy.orchestrator.hosting.local.data_directory import is_up, open_loc
 from codeconvoy.orchestrator.hosting.local.fingerprints import fleet_fingerprint, process_fingerprints
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.workers.disk_space import find_full_disk
@@ -335,7 +336,7 @@ def _ask(connection: socket.socket, request: LeaseRequest, wait: _Wait) -> Lease
                 line += received
             except BlockingIOError:
                 wait.pause(connection)
-        return msgspec.json.decode(line, type=LeaseGrant)
+        return decoding.from_json(line, type=LeaseGrant)
     return None
 
 

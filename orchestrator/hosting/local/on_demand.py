@@ -30,6 +30,7 @@ from codeconvoy.orchestrator.hosting.local.local_fleet import (
 )
 from codeconvoy.orchestrator.hosting.local.supervisor import State, Supervisor, stop_or_hurry
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
@@ -139,7 +140,7 @@ class OnDemandFleet:
             self._silent.add(writer)
         try:
             with suppress(ConnectionError, asyncio.IncompleteReadError):
-                request = msgspec.json.decode(await reader.readuntil(), type=LeaseRequest)
+                request = decoding.from_json(await reader.readuntil(), type=LeaseRequest)
                 self._silent.discard(writer)
                 if is_starter:
                     self._fingerprint = request.fleet

@@ -17,6 +17,7 @@ from redis.exceptions import RedisError
 from codeconvoy.orchestrator.fleet.connection import FLEET_FILE, read_connection
 from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.disk_space import find_full_disk
 
@@ -60,7 +61,7 @@ def read_outages(data: Path) -> Mapping[str, str]:
     with suppress(OSError):
         for _ in range(3):  # it may be read in the middle of a write
             with suppress(msgspec.DecodeError):
-                found = msgspec.json.decode((data / OUTAGES_FILE).read_bytes(), type=dict[str, str])
+                found = decoding.from_json((data / OUTAGES_FILE).read_bytes(), type=dict[str, str])
                 return found if is_locked(data / FLEET_FILE) else {}
     return {}
 

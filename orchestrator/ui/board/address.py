@@ -14,6 +14,7 @@ import msgspec
 
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 
@@ -112,7 +113,7 @@ def _listen_again(
         host = _ANY_ADDRESS[0]
     if file is not None:
         with suppress(msgspec.DecodeError, BadInput):
-            last = msgspec.json.decode(file.read(), type=_Address)
+            last = decoding.from_json(file.read(), type=_Address)
             if not published or last.port in published:
                 return _listen(host, last.port), last.token
     # A program that has taken the old port may have got the old token from a browser.
@@ -166,5 +167,5 @@ def announced_link(data: Path) -> BoardLink | None:
     """Return the link of the board that runs for the fleet in this directory, if there is one."""
     with suppress(OSError, msgspec.DecodeError):  # it is just starting or stopping
         if is_locked(data / LINK_FILE):
-            return msgspec.json.decode((data / LINK_FILE).read_bytes(), type=BoardLink)
+            return decoding.from_json((data / LINK_FILE).read_bytes(), type=BoardLink)
     return None

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.agents.codemod.source import Rewrite
 from codeconvoy.workers.run_program import ProgramTimeout
@@ -59,7 +60,7 @@ async def findings(
         AgentError: ruff could not be run on it.
     """
     arguments = ("--output-format", "json", *_selection(path, select, target_version))
-    return msgspec.json.decode(await _ruff(arguments, content), type=tuple[RuffFinding, ...])
+    return decoding.from_json(await _ruff(arguments, content), type=tuple[RuffFinding, ...])
 
 
 def _selection(path: str, select: Collection[str], target_version: str) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 
 T = TypeVar("T")
@@ -34,6 +35,6 @@ def read_settings(path: Path, shape: type[T]) -> T:
     try:
         text = path.read_text("utf-8-sig").strip() if path.is_file() else ""
         parsed = tomllib.loads(text) if path.suffix == ".toml" else json.loads(text or "{}")
-        return msgspec.convert(parsed, shape)
+        return decoding.convert(parsed, shape)
     except (OSError, ValueError, msgspec.ValidationError) as error:
         raise BadInput(str(path), f"can't be read: {error}", "Correct the file") from error

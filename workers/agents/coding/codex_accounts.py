@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.agents.coding.agent_settings import UnsupportedSetting, read_settings
 from codeconvoy.workers.llm.clouds.credentials import TokenSource
@@ -94,7 +95,7 @@ def _read(directory: Path) -> _Settings:
     try:
         if profile := merged.get("profile"):
             merged = _merged(_merged(merged, merged["profiles"][profile]), managed)
-        return msgspec.convert(merged, _Settings)
+        return decoding.convert(merged, _Settings)
     except (LookupError, TypeError, AttributeError):
         raise UnsupportedSetting(f"profile {merged['profile']!r}, which is no table in {_CONFIG}") from None
     except msgspec.ValidationError as error:

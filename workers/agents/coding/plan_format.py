@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import compile_globs
 from codeconvoy.schemas.job.task_graph import order_problems
@@ -61,7 +62,7 @@ def parse_plan(content: bytes, roles: Sequence[str]) -> tuple[TaskSpec, ...]:
     """
     if len(content) > MAX_PLAN_BYTES:
         raise BadInput("tasks", f"the plan has more than {MAX_PLAN_BYTES:,} bytes", "Shorten the goals")
-    planned = msgspec.json.decode(content, type=_Plan).tasks
+    planned = decoding.from_json(content, type=_Plan).tasks
     if not 1 <= len(planned) <= MAX_PLANNED_TASKS:
         raise BadInput("tasks", f"the plan has {len(planned)} tasks", f"Plan 1 to {MAX_PLANNED_TASKS}")
     tasks = []

@@ -11,6 +11,7 @@ from typing import Literal
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.agents.coding.printed_events import EventPaths
 
@@ -161,7 +162,7 @@ def _filled(text: str, values: Mapping[str, str]) -> str:
 def presets() -> Mapping[str, Preset]:
     """Return the presets that ship, by name."""
     text = files(__package__).joinpath("presets.toml").read_text()
-    return msgspec.convert(tomllib.loads(text), dict[str, Preset])
+    return decoding.convert(tomllib.loads(text), dict[str, Preset])
 
 
 def preset_of(name: str, argv: Sequence[str], field: str) -> Preset:

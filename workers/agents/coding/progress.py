@@ -9,6 +9,7 @@ import msgspec
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 
@@ -39,7 +40,7 @@ class Begun(NamedTuple):
     """Another worker started the round and did not finish it."""
 
 
-_ACTIVITIES = msgspec.msgpack.Decoder(Activity)
+_ACTIVITIES = msgspec.msgpack.Decoder(decoding.analysed(Activity))
 
 
 class RedisActivities:

@@ -15,6 +15,7 @@ from typing import TypeVar
 import msgspec
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
@@ -326,14 +327,14 @@ def _steps(context: Context, prompt: Prompt) -> Sequence[Question]:
 def _json(text: str, shape: type[T]) -> tuple[T | None, tuple[Mismatch, ...]]:
     """Return the one JSON object of this shape that a text answers with."""
     try:
-        return msgspec.json.decode(text, type=shape), ()
+        return decoding.from_json(text, type=shape), ()
     except msgspec.MsgspecError as error:
         reason = str(error)
     answer = answer_of(text, json_object)
     found: list[T] = []
     for item in answer.items:
         try:
-            found.append(msgspec.json.decode(item, type=shape))
+            found.append(decoding.from_json(item, type=shape))
         except msgspec.MsgspecError as error:
             reason = str(error)
     if answer.flaw:

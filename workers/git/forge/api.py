@@ -16,6 +16,7 @@ from gidgethub.abc import CACHE_TYPE, GitHubAPI
 from gidgethub.sansio import format_url
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
 from codeconvoy.workers.git.forge.hosts import ForgeHost, ForgeKind
@@ -90,7 +91,7 @@ class ForgeApi(GitHubAPI):
     async def read(self, path: str, kind: type[T]) -> T:
         """Get one value."""
         with self._explained(f"GET {path}"):
-            return msgspec.convert(await self.getitem(path, accept=_JSON), kind)
+            return decoding.convert(await self.getitem(path, accept=_JSON), kind)
 
     async def read_pages(self, path: str, kind: type[T], key: str | None = None) -> list[T]:
         """Get a list by following the `Link` headers. `key` is the field of each page that holds it."""
@@ -100,8 +101,8 @@ class ForgeApi(GitHubAPI):
         with self._explained(f"GET {path}"):
             while url:
                 page, following, _ = await self._make_request("GET", url, {}, b"", _JSON)
-                items = msgspec.convert(page, dict[str, Any])[key] if key else page
-                found += [msgspec.convert(item, kind) for item in msgspec.convert(items, list[Any])]
+                items = decoding.convert(page, dict[str, Any])[key] if key else page
+                found += [decoding.convert(item, kind) for item in decoding.convert(items, list[Any])]
                 length += len(items) or PAGE_SIZE  # a page may be empty if its items are hidden
                 self.check_length(path, length)
                 if self._cache and not following and len(items) >= PAGE_SIZE:
@@ -113,7 +114,7 @@ class ForgeApi(GitHubAPI):
         """Send a POST, a PUT or a PATCH. It is only repeated after a refusal, which has no effect."""
         with self._explained(f"{method} {path}"):
             reply, _, _ = await self._make_request(method, path, {}, data, _JSON)
-            return msgspec.convert(reply, kind)
+            return decoding.convert(reply, kind)
 
     async def read_log(self, path: str) -> str:
         """Get the end of a job's log, or else why it is missing.
@@ -242,7 +243,7 @@ def _with_message(response: httpx2.Response) -> bytes:
     if not response.is_client_error:
         return response.content
     try:
-        fields = msgspec.json.decode(response.content, type=dict[str, Any])
+        fields = decoding.from_json(response.content, type=dict[str, Any])
     except msgspec.DecodeError:
         return response.content
     message = fields.get("message") or fields.get("error_description") or fields.get("error") or ""

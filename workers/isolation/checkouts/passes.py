@@ -20,6 +20,7 @@ from pathlib import Path
 import msgspec
 import pygit2
 
+from codeconvoy.schemas import decoding
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import Inputs, digest, history_of
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
@@ -135,6 +136,6 @@ def _read(path: Path) -> Pass | None:
         with path.open() as file:
             if abs(time.time() - os.fstat(file.fileno()).st_mtime) > VALID_SECONDS:
                 return None
-            return msgspec.convert(json.load(file), Pass)
+            return decoding.convert(json.load(file), Pass)
     except (OSError, ValueError, msgspec.ValidationError):  # absent, damaged, or of another version
         return None

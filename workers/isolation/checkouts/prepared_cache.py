@@ -13,6 +13,7 @@ from pathlib import Path
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.workers.isolation.checkouts.prepared import Manifest, Prepared
 from codeconvoy.workers.isolation.sandbox.scratch import ScratchDirectory, remove_tree
 
@@ -87,7 +88,7 @@ class PreparedCache:
 
 def _read_manifest(directory: Path) -> Manifest | None:
     try:
-        return msgspec.convert(json.loads((directory / _MANIFEST).read_text()), Manifest)
+        return decoding.convert(json.loads((directory / _MANIFEST).read_text()), Manifest)
     except (FileNotFoundError, ValueError, msgspec.ValidationError):  # damaged, or of another version
         return None
 

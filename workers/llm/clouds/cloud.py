@@ -6,6 +6,7 @@ from enum import StrEnum
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 
@@ -84,7 +85,7 @@ def cloud_of(role: Role) -> Cloud | None:
     if OPTION not in role.options:
         return None
     try:
-        return msgspec.json.decode(role.options[OPTION], type=Cloud)
+        return decoding.from_json(role.options[OPTION], type=Cloud)
     except msgspec.DecodeError as error:
         remedy = "Leave it out, and set a variable such as CLAUDE_CODE_USE_BEDROCK=1"
         raise BadInput(f"roles.{role.name}.options.{OPTION}", "it can't be set here", remedy) from error

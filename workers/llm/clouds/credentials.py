@@ -12,6 +12,7 @@ from importlib.util import find_spec
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.workers.redact import add_secret
 from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, run_token_command
@@ -91,7 +92,7 @@ class RenewedCredentials:
     def _read(self, printed: str) -> AccessGrant:
         if not self._source.library:
             return AccessGrant(token=printed, printed=printed)
-        return msgspec.structs.replace(msgspec.json.decode(printed, type=AccessGrant), printed=printed)
+        return msgspec.structs.replace(decoding.from_json(printed, type=AccessGrant), printed=printed)
 
     def _obtain(self) -> str:
         try:

@@ -8,6 +8,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform
 
@@ -62,7 +63,7 @@ def model_in(body: bytes) -> str:
     """
     if not body:
         return ""
-    model = msgspec.json.decode(_fields(body).get("model", b"null"))
+    model = decoding.from_json(_fields(body).get("model", b"null"))
     if not isinstance(model, str) or not _MODEL.fullmatch(model) or ".." in model:
         raise BadInput("model", f"{model!r} is no id of a model", "Use the id that the cloud lists")
     return model
@@ -95,6 +96,6 @@ def to_cloud(cloud: Cloud, project: str, path: str, body: bytes) -> tuple[str, b
 
 def _fields(body: bytes) -> Fields:
     try:
-        return msgspec.json.decode(body, type=Fields)
+        return decoding.from_json(body, type=Fields)
     except (msgspec.DecodeError, RecursionError) as error:
         raise BadInput("body", f"it is not a JSON object: {error}", "Send JSON") from error

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.clouds.cloud import TITLES, Cloud, Platform, cloud_of
@@ -106,7 +107,7 @@ def access_of(role: Role, credentials: Credentials) -> ServerAccess:
     if name in SUBSCRIPTIONS:
         reason = "a subscription's token is only for its vendor's coding agent"
         raise BadInput(f"{place}.options.key", reason, "Use an API key or a cloud account")
-    connection = msgspec.json.decode(credentials.get(f"{name}:connection", "{}"), type=_Connection)
+    connection = decoding.from_json(credentials.get(f"{name}:connection", "{}"), type=_Connection)
     source, cloud = connection.source, cloud_of(role)
     _check_libraries(cloud, source, f"{place}.provider")
     if connection.tls.certificate:

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import httpx2
-import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.providers.http_errors import connection_failure
@@ -47,7 +47,7 @@ def malformed(server: str, error: Exception) -> CallFailed:
 def json_in(response: httpx2.Response) -> object:
     """Return the decoded body of an error response, or None if it is not JSON."""
     try:
-        return msgspec.json.decode(response.content)
+        return decoding.from_json(response.content)
     except ValueError:
         return None
 

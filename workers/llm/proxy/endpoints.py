@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.llm.provider import Forwarded
 from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG, GEMINI_LIMIT, LIMITS
@@ -119,7 +120,7 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
     if method == "GET":
         return ProxyRequest(endpoint, method, target, headers, b"", {})
     try:
-        document = msgspec.json.decode(body, type=dict[str, Any])
+        document = decoding.from_json(body, type=dict[str, Any])
     except (msgspec.DecodeError, RecursionError) as error:
         raise BadInput("body", f"it is not a JSON object: {error}", "Send JSON") from error
     if _STREAM in target and "alt=sse" not in query:

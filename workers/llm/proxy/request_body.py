@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.workers.llm.provider import Call, Forwarded
 from codeconvoy.workers.llm.providers.dialect import GEMINI_CONFIG, GEMINI_LIMIT
 
@@ -38,7 +39,7 @@ def thinking_budget(document: Mapping[str, Any]) -> int:
 
 
 def _limit_fields(body: bytes, names: tuple[str, ...], tokens: int) -> dict[str, object]:
-    document = msgspec.json.decode(body)
+    document = decoding.from_json(body)
     if GEMINI_LIMIT in names:
         return {GEMINI_CONFIG: {**(document.get(GEMINI_CONFIG) or {}), GEMINI_LIMIT: tokens}}
     fields: dict[str, object] = dict.fromkeys(names, tokens)
@@ -51,7 +52,7 @@ def _limit_fields(body: bytes, names: tuple[str, ...], tokens: int) -> dict[str,
 def with_fields(body: bytes, fields: Mapping[str, object]) -> bytes:
     """Return a JSON object with more fields. The others stay as they are."""
     return (
-        msgspec.json.encode({**msgspec.json.decode(body, type=dict[str, msgspec.Raw]), **fields})
+        msgspec.json.encode({**decoding.from_json(body, type=dict[str, msgspec.Raw]), **fields})
         if fields
         else body
     )

@@ -18,6 +18,7 @@ import msgspec
 from redis.asyncio import Redis
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.llm.metrics import ModelMetrics
@@ -74,7 +75,7 @@ class RedisReplies(ReplyStore):
     async def get(self, prompt: str) -> Reply | None:
         with reached():
             raw = cast("bytes | None", await self._redis.get(self._key(prompt)))
-        return msgspec.msgpack.decode(zlib.decompress(raw), type=Reply) if raw else None
+        return decoding.from_msgpack(zlib.decompress(raw), type=Reply) if raw else None
 
     @override
     async def put(self, prompt: str, reply: Reply) -> None:

@@ -14,6 +14,7 @@ import msgspec
 from redis.asyncio import Redis
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.runtime.store.scripts import reached
 
@@ -130,7 +131,7 @@ class RedisCells(Cells[S]):
         return self._decoded(raw, *run)
 
     def _decoded(self, raw: bytes | None, run: bytes = b"") -> S | None:
-        return msgspec.msgpack.decode(raw[len(run) :], type=self._kind) if raw else None
+        return decoding.from_msgpack(raw[len(run) :], type=self._kind) if raw else None
 
     def _key(self, name: str) -> str:
         return f"{{{self._prefix}:{name}}}"

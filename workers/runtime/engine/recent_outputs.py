@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.workers.runtime.bus.dead_letter import HEADER
 from codeconvoy.workers.runtime.bus.limits import key_bytes, key_text
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
@@ -77,4 +78,4 @@ class RecentOutputs:
         return changes
 
 
-_DECODER = msgspec.msgpack.Decoder(_Sent)
+_DECODER = msgspec.msgpack.Decoder(decoding.analysed(_Sent))

@@ -15,6 +15,7 @@ import msgspec
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
+from codeconvoy.schemas import decoding
 from codeconvoy.workers.backoff import pause_after
 
 MAX_FIELDS = 256
@@ -105,4 +106,4 @@ def _pass_on(message: Mapping[str, Any], waiters: ChangeWaiters) -> None:
         waiters.notify_all()
 
 
-_FIELDS: msgspec.msgpack.Decoder[list[str]] = msgspec.msgpack.Decoder(list[str])
+_FIELDS: msgspec.msgpack.Decoder[list[str]] = msgspec.msgpack.Decoder(decoding.analysed(list[str]))

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from codeconvoy.schemas import ids
+from codeconvoy.schemas import decoding, ids
 from codeconvoy.schemas.proposals import DraftPart, StoredResult, Void
 
 PART_BYTES = 4_000_000
@@ -29,4 +29,4 @@ def join_draft(records: Sequence[StoredResult]) -> StoredResult | None:
     packed = b"".join(part.content for part in parts)
     if ids.sha256(packed) != parts[0].sha256:
         return None
-    return msgspec.msgpack.decode(packed, type=StoredResult)
+    return decoding.from_msgpack(packed, type=StoredResult)

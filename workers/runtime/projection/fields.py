@@ -9,6 +9,7 @@ All but the last are written once, so that a landing costs the same after a thou
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.workspace.state import File
 from codeconvoy.workers.runtime.projection.protocol import Change
 
@@ -58,6 +59,6 @@ def results_in(raw: bytes | None) -> Stored:
     return _STORED.decode(raw) if raw is not None else Stored()
 
 
-_CHANGES = msgspec.msgpack.Decoder(Change)
-_FILES = msgspec.msgpack.Decoder(File)
-_STORED = msgspec.msgpack.Decoder(Stored)
+_CHANGES = msgspec.msgpack.Decoder(decoding.analysed(Change))
+_FILES = msgspec.msgpack.Decoder(decoding.analysed(File))
+_STORED = msgspec.msgpack.Decoder(decoding.analysed(Stored))

@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.budget import Ledger
 from codeconvoy.schemas.errors import TornState
 from codeconvoy.schemas.job.campaign.progress import Campaign
@@ -66,7 +67,7 @@ def ledger_field(job_id: str) -> str:
 
 def ledger_in(raw: bytes | None) -> Ledger:
     """Return the ledger that the field holds."""
-    return msgspec.msgpack.decode(raw, type=Ledger) if raw is not None else Ledger()
+    return decoding.from_msgpack(raw, type=Ledger) if raw is not None else Ledger()
 
 
 def imported_field(job_id: str) -> str:
@@ -76,7 +77,7 @@ def imported_field(job_id: str) -> str:
 
 def imported_in(raw: bytes | None) -> Imported | None:
     """Decode the import's field. Return None if the repository was not read yet."""
-    return msgspec.msgpack.decode(raw, type=Imported | None) if raw is not None else None
+    return decoding.from_msgpack(raw, type=Imported | None) if raw is not None else None
 
 
 def messages_field(job_id: str, task_id: str) -> str:
@@ -86,7 +87,7 @@ def messages_field(job_id: str, task_id: str) -> str:
 
 def messages_in(raw: bytes | None) -> tuple[UserMessage, ...]:
     """Return the messages that the field holds."""
-    return msgspec.msgpack.decode(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
+    return decoding.from_msgpack(raw, type=tuple[UserMessage, ...]) if raw is not None else ()
 
 
 def key_of(field: str) -> str:
@@ -168,7 +169,7 @@ def _counts(raw: bytes) -> tuple[int, int]:
 def _job(job_id: str, raw: bytes, values: Sequence[bytes | None], tasks: int) -> JobState:
     header = _HEADERS.decode(raw)
     parts: dict[str, Any] = {
-        name: msgspec.msgpack.decode(value, type=kind | None)
+        name: decoding.from_msgpack(value, type=kind | None)
         for (name, kind), value in zip(_PARTS.items(), values, strict=False)
         if value is not None
     }
@@ -179,6 +180,6 @@ def _job(job_id: str, raw: bytes, values: Sequence[bytes | None], tasks: int) ->
     return restored(job, map(_TASKS.decode, rest[:tasks]), map(_UNITS.decode, rest[tasks:]))
 
 
-_HEADERS = msgspec.msgpack.Decoder(_Header)
-_TASKS = msgspec.msgpack.Decoder(TaskState)
-_UNITS = msgspec.msgpack.Decoder(Unit)
+_HEADERS = msgspec.msgpack.Decoder(decoding.analysed(_Header))
+_TASKS = msgspec.msgpack.Decoder(decoding.analysed(TaskState))
+_UNITS = msgspec.msgpack.Decoder(decoding.analysed(Unit))

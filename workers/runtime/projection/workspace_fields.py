@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Published
 from codeconvoy.schemas.workspace.landing import RequiredKeys, required_keys
@@ -197,8 +198,8 @@ def _missing(part: _Part, known: Workspace | None, needs: Sequence[RequiredKeys]
 
 
 _pack = msgspec.msgpack.encode
-_HEADS = msgspec.msgpack.Decoder(Head)
-_FILES = msgspec.msgpack.Decoder(File)
-_ROUNDS = msgspec.msgpack.Decoder(Round)
-_JOBS = msgspec.msgpack.Decoder(JobEnd)
-_DECODERS = tuple(msgspec.msgpack.Decoder(part.kind) for part in _PARTS)
+_HEADS = msgspec.msgpack.Decoder(decoding.analysed(Head))
+_FILES = msgspec.msgpack.Decoder(decoding.analysed(File))
+_ROUNDS = msgspec.msgpack.Decoder(decoding.analysed(Round))
+_JOBS = msgspec.msgpack.Decoder(decoding.analysed(JobEnd))
+_DECODERS = tuple(msgspec.msgpack.Decoder(decoding.analysed(part.kind)) for part in _PARTS)

@@ -19,6 +19,7 @@ from cachetools import LRUCache
 from redis.asyncio import Redis
 from typing_extensions import override
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.model.repo_map.outline import Outline, Outliner
@@ -145,4 +146,4 @@ def outline_cache(limit: int) -> LRUCache[str, Outline]:
     return LRUCache(limit, getsizeof=lambda outline: 200 + outline.size)
 
 
-_MAPS = msgspec.msgpack.Decoder(RepoMap)
+_MAPS = msgspec.msgpack.Decoder(decoding.analysed(RepoMap))

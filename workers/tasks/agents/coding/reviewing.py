@@ -8,6 +8,7 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.proposals import Proposed, StoredResult
@@ -35,7 +36,7 @@ class _WrittenVote(msgspec.Struct, frozen=True):
 
 
 def _parse_vote(content: bytes) -> Vote:
-    vote = msgspec.json.decode(content, type=_WrittenVote)
+    vote = decoding.from_json(content, type=_WrittenVote)
     comments = tuple(filter(str.strip, (vote.comments,) if isinstance(vote.comments, str) else vote.comments))
     if not vote.approved and not comments:
         raise BadInput("comments", "a rejection needs a reason", "Write what the author has to change")

@@ -6,6 +6,7 @@ from urllib.parse import unquote
 
 import msgspec
 
+from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import InvalidReport, UnreadableFinder
 from codeconvoy.schemas.problems import Problem
 from codeconvoy.workers.isolation.sandbox.junit import FailedCase, parse_failures
@@ -90,7 +91,7 @@ def read_report(content: bytes, resolve: Resolve) -> list[Problem] | None:
             return [_failed_case(case, resolve) for case in parse_failures(content[found.start() :])]
         start = 0 if content.startswith(b"{") else content.find(b"\n{", 0, _BANNER_BYTES) + 1
         if _SARIF.match(content, start):
-            return list(_sarif_problems(msgspec.json.decode(content[start:], type=_Log), resolve))
+            return list(_sarif_problems(decoding.from_json(content[start:], type=_Log), resolve))
     except (InvalidReport, msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise UnreadableFinder(f"its report can't be read: {error}") from error
     return None

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import re
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -351,7 +352,8 @@ def _steer(job: JobSpec, seed: int, steps: int) -> SteeredWorld:
         assert state.status is not JobStatus.SUCCEEDED or (task.status is TaskStatus.DONE and not task.unread)
         if (
             task.status is TaskStatus.FAILED
-            and task.reason.split(" rounds: ")[-1] == "no"
+            # The author's own failure. A stronger author is no remedy for a tester that fails.
+            and re.fullmatch(r"(in \d+ rounds: )?no", task.reason)
             and state.status is JobStatus.PARTIAL
         ):
             assert task.task.role == "strong", task.reason

@@ -51,7 +51,7 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     if state.status not in (TaskStatus.FAILED, TaskStatus.CANCELLED):
         remedy = "`convoy task show TASK --diff` shows its draft"
         raise BadInput("TASK", f"task {task.task_id} is {state.status}, not failed or cancelled", remedy)
-    draft, left_out = await read_draft(fleet, task)
+    draft, left_out = await read_draft(fleet, state)
     if excess := excess_of(draft):
         raise BadInput("TASK", f"its edits are too large: {excess}", patch_hint(task.task_id))
     if not draft.edits:

@@ -11,6 +11,7 @@ from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_fields import round_field, round_in
 
 
@@ -49,9 +50,9 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
 async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
     """Return the conflicts of commits that could not be taken in, and of rescued drafts."""
     found = []
-    store, prefix = fleet.store(WORKSPACES), round_field("", "")[:-1]
+    fields, prefix = StoredFields(fleet.store(WORKSPACES)), round_field("", "")[:-1]
     for number in range(fleet.topics.partitions):
-        async for name, raw in store.scan(number, prefix):
+        for name, raw in (await fields.scan(number, prefix)).items():
             known = round_in(raw)
             if not known.job_id and known.answer is not None and _is_conflict(known.answer):
                 workspace, _, task_id = name.removeprefix(prefix).partition(":")

@@ -6,10 +6,11 @@ from dataclasses import dataclass
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.proposals import LeftOut, Proposed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
+from codeconvoy.workers.agents.coding.progress import RedisActivities
 from codeconvoy.workers.agents.size_limits import excess_of
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.merge.markers import has_conflict, original_of
@@ -17,6 +18,9 @@ from codeconvoy.workers.merge.object_store import object_store
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 from codeconvoy.workers.tasks.held_proposals import HeldProposals, change_of_file
+
+STOP_SECONDS = 25.0
+"""The wait for an agent that is being stopped. One whose worker was killed takes all of it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +41,7 @@ async def patch_of(fleet: Fleet, state: TaskState) -> Patch:
     task = state.task
     if task.review is not None:
         return await _reviewed_patch(fleet, state, task.review)
-    draft, left_out = await read_draft(fleet, task)
+    draft, left_out = await read_draft(fleet, state)
     diff = await diff_of(FileReader(fleet.workspaces(), fleet.cache), task.workspace, draft)
     missing = {file.path: file.reason for file in left_out if not file.patch}
     return Patch(diff + b"".join(file.patch for file in left_out), missing)
@@ -52,25 +56,30 @@ async def _reviewed_patch(fleet: Fleet, state: TaskState, work: ReviewWork) -> P
     return Patch(await diff_of(files, task.workspace, proposed), {})
 
 
-async def command_for_draft(fleet: Fleet, task: Task) -> str:
+async def command_for_draft(fleet: Fleet, state: TaskState) -> str:
     """Return the command that gets the edits of a draft, with `{task}` for the id; empty if it has none.
 
     Raises:
         BadInput: the task has no draft.
     """
-    draft, left_out = await read_draft(fleet, task)
-    is_refused = excess_of(draft) or protected_edits(task, draft) or conflicted_paths(draft)
+    draft, left_out = await read_draft(fleet, state)
+    is_refused = excess_of(draft) or protected_edits(state.task, draft) or conflicted_paths(draft)
     if is_refused or any(file.patch for file in left_out):
         return "convoy task show {task} --diff"
     return "convoy task rescue {task}" if draft.edits else ""
 
 
-async def read_draft(fleet: Fleet, task: Task) -> tuple[Proposed, Sequence[LeftOut]]:
+async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence[LeftOut]]:
     """Return the last draft of a task, and the files that were left out of it.
 
     Raises:
         BadInput: the task has no draft.
     """
+    task = state.task
+    if state.status in (TaskStatus.FAILED, TaskStatus.CANCELLED):
+        # Such a task ends before its agent has stopped, and has stored its draft.
+        activities = RedisActivities(fleet.redis, fleet.redis_prefix)
+        await activities.wait_until_ended([task.task_id], STOP_SECONDS)
     stored = await latest_draft(fleet.records(), task)
     draft = stored.proposal.payload if stored is not None else None
     if stored is None or not isinstance(draft, Proposed):

@@ -13,7 +13,6 @@ from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.results import Published
-from codeconvoy.workers.agents.coding.progress import RedisActivities
 
 MAX_DRAFTS = 5
 DRAFT_SECONDS = 30.0
@@ -59,13 +58,11 @@ async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, s
         return found
     from codeconvoy.orchestrator.views.drafts import command_for_draft  # slow to import
 
-    activities = RedisActivities(fleet.redis, fleet.redis_prefix)
     with suppress(TimeoutError, ConvoyError, RedisError):
         async with asyncio.timeout(DRAFT_SECONDS):
             for state in stopped:
-                await activities.wait_until_ended([state.task.task_id])
                 with suppress(BadInput):  # it has no draft
-                    if command := await command_for_draft(fleet, state.task):
+                    if command := await command_for_draft(fleet, state):
                         found.append((state, command.format(task=state.task.task_id[:SHORT_ID])))
                 if len(found) == MAX_DRAFTS:
                     break

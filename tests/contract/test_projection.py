@@ -33,6 +33,7 @@ from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLi
 from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
 from codeconvoy.workers.runtime.projection import draft_parts
 from codeconvoy.workers.runtime.projection.contents import BlobCache, Contents, RedisBlobs
+from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredFields
@@ -277,6 +278,10 @@ def test_a_reader_that_must_see_a_change_is_not_given_less(
         async with place_in(world, request) as place:
             with pytest.raises(Unavailable, match="rebuilt"):
                 await place.workspaces(0.1).round(WORKSPACE, "t")
+            with pytest.raises(Unavailable, match="rebuilt"):  # an empty list would look like a new fleet
+                await place.workspaces(0.1).names()
+            with pytest.raises(Unavailable, match="rebuilt"):
+                await StoredJobs(place.workspaces(0.1).fields, PARTITIONS).jobs()
             async with place.projecting():
                 # An empty log is read, too.
                 assert (await place.workspaces().round(WORKSPACE, "t")).number == 0

@@ -219,14 +219,14 @@ def test_what_an_agent_has_made_is_kept_however_it_ends(place: Place) -> None:
     states = {name: state_of(job, f"kept-{name}") for name in BAD}
     for name, (task_id, how, found) in states.items():
         assert how is TaskStatus.FAILED and BAD[name][1] in found, found
-        draft = fleet.ask(partial(read_draft, task=job.tasks[task_id].task))[0]
+        draft = fleet.ask(partial(read_draft, state=job.tasks[task_id]))[0]
         assert f"kept-{name}.txt" in [edit.path for edit in draft.edits]
     assert "left out: kept-token: " in fleet.convoy("task", "rescue", states["failed"][0]).good().out
     job = fleet.ended(silent)
     for role in SILENT:
         task_id, _, found = state_of(job, role)
         assert "is stuck" in found, found
-        (edit,) = fleet.ask(partial(read_draft, task=job.tasks[task_id].task))[0].edits
+        (edit,) = fleet.ask(partial(read_draft, state=job.tasks[task_id]))[0].edits
         assert edit.content is not None and edit.content.count(NUDGE.encode()) == 1, "it is asked once"
 
 

@@ -62,10 +62,10 @@ class RedisActivities:
         with suppress(RedisError, OSError):
             await self._redis.delete(self._key(task_id))
 
-    async def wait_until_ended(self, task_ids: Sequence[str]) -> None:
-        """Wait while agents work on these tasks; at most until the entries of a killed worker expire."""
+    async def wait_until_ended(self, task_ids: Sequence[str], seconds: float = KEEP_SECONDS) -> None:
+        """Wait while agents work on these tasks; by default until the entries of a killed worker expire."""
         with suppress(RedisError, OSError):  # this includes the timeout
-            async with asyncio.timeout(KEEP_SECONDS):
+            async with asyncio.timeout(seconds):
                 while await self.read(task_ids):  # noqa: ASYNC110
                     await asyncio.sleep(POLL_SECONDS)
 

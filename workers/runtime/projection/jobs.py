@@ -34,7 +34,7 @@ class StoredJobs(Jobs):
         found = [
             await self.job(job_states.key_of(name))
             for partition in range(self.partitions)
-            async for name, _ in self.fields.store.scan(partition, job_states.job_field(""))
+            for name in await self.fields.scan(partition, job_states.job_field(""))
         ]
         there = [job for job in found if job is not None]
         return sorted(there, key=lambda job: (job.submitted_at, job.job_id), reverse=True)

@@ -58,6 +58,18 @@ class StoredFields:
         remedy = "See `convoy doctor`. After an upgrade, restart the whole fleet"
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
+    async def scan(self, partition: int, prefix: str) -> Mapping[str, bytes]:
+        """Return the fields of a partition whose names start with the prefix.
+
+        Raises:
+            Unavailable: it is not rebuilt in time, or is lost during the scan.
+        """
+        await self.read(partition, ())
+        found = {name: value async for name, value in self.store.scan(partition, prefix)}
+        if (await self.store.load(partition, (LIVE,))).fields[0] is None:
+            raise Unavailable("projection", "Redis has lost it, and it is being rebuilt", "Try again")
+        return found
+
 
 class LogEnds:
     """Reads the ends of a log's partitions. Concurrent callers share one request.

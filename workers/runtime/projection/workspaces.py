@@ -44,7 +44,7 @@ class StoredWorkspaces(Workspaces):
         found = [
             name.removeprefix(prefix)
             for partition in range(self.partitions)
-            async for name, _ in self.fields.store.scan(partition, prefix)
+            for name in await self.fields.scan(partition, prefix)
         ]
         return sorted(found)
 

@@ -1,8 +1,9 @@
-"""A draft with open conflicts is not proposed as it is."""
+"""Which draft is rescued, and which is not."""
 
 import asyncio
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -11,6 +12,7 @@ from codeconvoy.orchestrator.views import drafts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.tasks import EditWork
+from codeconvoy.workers.agents.coding.progress import Activity
 from tests.support.agent_rounds import Agent
 
 
@@ -22,11 +24,32 @@ def test_a_draft_with_open_conflicts_is_not_rescued(tmp_path, monkeypatch, their
     agent.world.edit({"new": theirs})
     agent.interrupt_round(lambda root: (root / "new").write_text("mine\n"))
 
-    async def read_draft(fleet, task):
+    async def read_draft(fleet, state):
         return agent.former.proposal.payload, ()
 
     monkeypatch.setattr(drafts, "read_draft", read_draft)
     monkeypatch.setattr(rescue, "read_draft", read_draft)
+    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)
     with pytest.raises(BadInput, match=f"open conflicts {named}.*convoy retry"):
-        asyncio.run(rescue.rescue(None, SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)))
-    assert asyncio.run(drafts.command_for_draft(None, agent.task)) == "convoy task show {task} --diff"
+        asyncio.run(rescue.rescue(None, state))
+    assert asyncio.run(drafts.command_for_draft(None, state)) == "convoy task show {task} --diff"
+
+
+def test_the_draft_of_a_cancelled_task_is_read_after_its_agent_has_stopped(tmp_path):
+    agent, stored, looks = Agent(tmp_path), [], iter([True, True, False])
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.interrupt_round(lambda root: (root / "new").write_text("mine\n"))
+
+    async def mget(keys):
+        if next(looks):
+            return [msgspec.msgpack.encode(Activity())]
+        stored.append(agent.former)
+        return [None]
+
+    async def draft(task_id):
+        return stored[0] if stored else None
+
+    redis, records = SimpleNamespace(mget=mget), SimpleNamespace(draft=draft)
+    fleet = SimpleNamespace(redis=redis, redis_prefix="", records=lambda: records)
+    state = SimpleNamespace(task=agent.task, status=TaskStatus.CANCELLED)
+    assert [edit.path for edit in asyncio.run(drafts.read_draft(fleet, state))[0].edits] == ["new"]

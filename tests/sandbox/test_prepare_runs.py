@@ -26,6 +26,9 @@ TOOLS = {
     EDITABLE: "#!/bin/sh\nmkdir .venv; cat *.toml *.md shop/__init__.py; find .; git describe --always\n",
     "index-shop": "#!/bin/sh\nmkdir -p ~/.cache; cat shop/*.py shop/*.md | wc > ~/.cache/index\n",
     "pip": "#!/bin/sh\nmkdir .venv; cat *.toml shop/*.py\n",  # its setup.py imports the whole package
+    "npm": "#!/bin/sh\nmkdir node_modules; cat package.json\n",
+    "uv": "#!/bin/sh\nmkdir .venv; cat *.toml setup.py extra.txt; true\n",
+    "virtualenv": "#!/bin/sh\nmkdir .venv; ls\n",  # `python -m` lists its working directory
     "mvn": "#!/bin/sh\nmkdir target; cat pom.xml src/*/*/* > target/classes\n",
 }
 
@@ -96,6 +99,39 @@ def test_it_runs_again_for_what_its_result_depends_on_and_names_that(project, co
     project.prepare(command)
     (reason,) = reasons(project, command, {path: content})
     assert repr(path) in reason
+
+
+DATA = {"notes.txt": b"x", "config/prices.json": b"{}", "compose.yaml": b"x", "scripts/release.sh": b"x"}
+PACKAGE = {"package.json": b'{"scripts": {"test": "tape"}, "dependencies": {}}'}
+
+
+@pytest.mark.parametrize(
+    "command", ["npm ci", "pip install -e .", "uv sync && CI=1 npm i", "virtualenv .venv"]
+)
+def test_new_data_causes_no_new_install(tmp_path, command):
+    project = project_with_tools(tmp_path, FILES | PACKAGE)
+    project.prepare(command)
+    assert reasons(project, command, DATA) == []
+    for path in ("npm-shrinkwrap.json", "pnpm-workspace.yaml", "requirements.txt", ".yarnrc.yml", "uv.toml"):
+        assert reasons(project, command, {path: b"x"}), path
+
+
+@pytest.mark.parametrize(
+    ("command", "files"),
+    [
+        ("npm ci", {"package.json": b'{"scripts": {"postinstall": "test ! -e extra.txt || make"}}'}),
+        ("npm ci && { test ! -e extra.t'x't; true; }", PACKAGE),
+        ("npm ci $(ls | grep tra)", PACKAGE),
+        ("npm ci --userconfig extra.txt", PACKAGE),
+        ("uv sync", {"setup.py": b"import os\n"}),
+        ("uv sync", {"extra.txt": b""}),
+    ],
+)
+def test_new_data_counts_if_more_than_an_installer_may_have_looked_for_it(tmp_path, command, files):
+    project = project_with_tools(tmp_path, FILES | files)
+    project.prepare(command)
+    (reason,) = reasons(project, command, {"extra.txt": b"x"})
+    assert "'extra.txt'" in reason
 
 
 def test_a_new_file_counts_only_in_a_folder_that_a_build_has_looked_at(project):

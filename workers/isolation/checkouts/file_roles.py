@@ -22,6 +22,8 @@ _SOURCE = re.compile(
     r".*\.(?:pyi?|[cm]?[jt]sx?|vue|svelte|astro|go|rs|java|kt|scala|groovy|clj|[ch](?:c|h|pp|xx)?|cs|swift"
     r"|rb|php|exs?|lua|dart|sql|html?|jinja2?|j2|s?css|less|mdx|snap|csv|po|svg|png|jpe?g|gif|webp|ico)"
 )
+_DATA = re.compile(r"[^.].*\.(?:txt|jsonl?|ya?ml|xml|tsv|log|sh|proto|graphql|tf)")
+_OF_INSTALLER = re.compile(r"lock|workspace|shrinkwrap|package|modules|version|lerna|deno", re.IGNORECASE)
 _TEST_OR_DOCS_FOLDER = re.compile(r"(?:^|/)(?:tests?|__tests__|spec|testdata|fixtures|docs?|\.github)/")
 
 
@@ -47,6 +49,13 @@ def is_ordinary(path: str) -> bool:
     if is_manifest(path) or is_build_file(path) or _INSTALL_SCRIPT.fullmatch(name):
         return False
     return bool(_SOURCE.fullmatch(name) or _DOCUMENT.fullmatch(name) or _TEST_OR_DOCS_FOLDER.search(path))
+
+
+def is_plain_data(path: str) -> bool:
+    """Return whether a file is data or a script that a project's code may look for, but no installer does."""
+    name = posixpath.basename(path)
+    is_special = is_manifest(path) or is_build_file(path) or _OF_INSTALLER.search(name)
+    return bool(_DATA.fullmatch(name)) and not is_special
 
 
 def may_be_probed(path: str, entry: Entry) -> bool:

@@ -12,7 +12,7 @@ import msgspec
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.workers.git.trees import Files
-from codeconvoy.workers.isolation.checkouts.file_roles import is_manifest, may_be_probed
+from codeconvoy.workers.isolation.checkouts.file_roles import is_manifest, is_plain_data, may_be_probed
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 
 _VERSION_LINE = re.compile(rb"(?im)^.*version\w*[ \t]*(?::[^=\n]*)?=(?!=).*$")
@@ -34,10 +34,18 @@ class Scope(msgspec.Struct, frozen=True):
     """Folders of editable Python installs, which may list the packages at their top."""
     source_sets: bool = False
     """Maven and Gradle download more if a module has a folder such as `src/test`."""
+    only_installers: bool = False
+    """Only package managers have run, so plain data counts as ordinary."""
 
     def layout(self, tree: SnapshotTree) -> dict[str, str]:
         """Return what can be seen of each selected file without reading it."""
         selected = tree.files.select(may_be_probed)
+        if self.only_installers:  # an empty file may have been read, which leaves no trace
+            selected = {
+                path: entry
+                for path, entry in selected.items()
+                if not (is_plain_data(path) and tree.length(entry))
+            }
         sets: set[str] = set()
         if self.names or self.projects or self.source_sets or any(self.folders.values()):
             counts = cache(self._counts)

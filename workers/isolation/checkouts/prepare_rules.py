@@ -18,7 +18,9 @@ from codeconvoy.workers.isolation.checkouts.file_roles import (
     is_document,
     is_manifest,
     is_ordinary,
+    is_plain_data,
 )
+from codeconvoy.workers.isolation.checkouts.installers import has_only_run_installers
 from codeconvoy.workers.isolation.checkouts.names import parents_of
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import SOURCE_SET, Inputs, Scope, history_of, skim
 from codeconvoy.workers.isolation.checkouts.prepare_observation import Accesses
@@ -119,7 +121,9 @@ def _last_parts(path: str) -> str:
 def find_inputs(command: str, tree: SnapshotTree, accesses: Accesses, output: PrepareOutput) -> Inputs:
     """Return what a run depends on."""
     scripts = "\n".join((command, *_scripts(tree, accesses.read)))
-    names = frozenset(filter(is_ordinary, _FILE_NAME.findall(scripts)))
+    names = frozenset(
+        name for name in _FILE_NAME.findall(scripts) if is_ordinary(name) or is_plain_data(name)
+    )
     # An agent's code may have run, so the result must not reach those who lack that code.
     optional = {
         path
@@ -145,9 +149,12 @@ def find_inputs(command: str, tree: SnapshotTree, accesses: Accesses, output: Pr
     }
     read = accesses.read - skimmed
     is_built = output.has_copy or has_run_modules or (projects and _RUNS_PYTHON.search(command))
-    is_install = is_install and not is_built
-    folders = _folders(tree, accesses.listed, read, is_install=is_install)
-    return _inputs(tree, read, skimmed, Scope(folders, names, projects), has_used_git=accesses.has_used_git)
+    only_installers = not is_built and has_only_run_installers(command, tree, read)
+    folders = _folders(
+        tree, accesses.listed, read, is_install=only_installers or (is_install and not is_built)
+    )
+    scope = Scope(folders, names, projects, only_installers=only_installers)
+    return _inputs(tree, read, skimmed, scope, has_used_git=accesses.has_used_git)
 
 
 def find_check_inputs(command: str, tree: SnapshotTree, accesses: Accesses) -> Inputs | None:

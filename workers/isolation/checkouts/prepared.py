@@ -7,6 +7,7 @@ import stat
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -20,10 +21,12 @@ from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.limits import Limits
 from codeconvoy.workers.isolation.sandbox.places import in_pages
 from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox
+from codeconvoy.workers.run_program import run_program
 
 SHARED_FROM_BYTES = 64 * 1024**2
 """A folder of this size is shared instead of copied. Smaller ones are copied because rename(2) fails with
 EXDEV for a shared directory, as it does in a container."""
+COPY_SECONDS = 1800.0
 LAYER, COPIES, OUTPUT = "layer", "copies", "output"
 """Names in the directory of a result. The first two are laid out like the files of a sandbox."""
 
@@ -144,11 +147,11 @@ class Prepared:
         owner = sandbox.checkout.stat()
         try:
             for source in copies:
-                await sandbox.in_thread(copy_new, source, sandbox.root / source.name, owner)
+                copy_stored = partial(_copy_with_cp, owner)
+                await sandbox.in_thread(copy_new, source, sandbox.root / source.name, owner, copy_stored)
         except OSError as error:
-            raise AgentError(
-                f"the files that `prepare` has made can't be copied: {error.strerror}"
-            ) from error
+            reason = error.strerror or error
+            raise AgentError(f"the files that `prepare` has made can't be copied: {reason}") from error
 
     def find(self, path: str) -> Iterator[Path]:
         """Yield the places where a path of the sandbox may be stored."""
@@ -170,7 +173,7 @@ def store_files(
     """
 
     def link(source: str, target: str, about: os.stat_result) -> bool:
-        if older is None or about.st_ctime_ns >= begun_ns:
+        if older is None or not stat.S_ISREG(about.st_mode) or about.st_ctime_ns >= begun_ns:
             return False
         for stored in older.find(source.removeprefix(f"{root}/")):
             # A symlink on the way could lead to any file of the host.
@@ -205,20 +208,35 @@ def measure(path: Path) -> int:
     return size
 
 
+def _copy_with_cp(owner: os.stat_result, source: str, target: str, about: os.stat_result) -> bool:
+    """Copy a stored tree of folders, and return True. `cp` needs a third of Python's time, and no GIL."""
+    is_tree = stat.S_ISDIR(about.st_mode) and about.st_nlink != 2  # not worth a process: `__pycache__`
+    if not is_tree or about.st_uid != owner.st_uid:
+        return False
+    done = run_program(
+        ("cp", "-a", os.path.abspath(source), "."), COPY_SECONDS, directory=os.path.dirname(target)
+    )
+    if done.status:
+        raise OSError(done.errors.partition("\n")[0])
+    return True
+
+
 def copy_new(
     source: Path,
     target: Path,
     owner: os.stat_result,
-    link: Callable[[str, str, os.stat_result], bool] | None = None,
+    shortcut: Callable[[str, str, os.stat_result], bool] = lambda source, target, about: False,
 ) -> None:
     """Copy a file or directory with its times. Nothing is replaced, and no symlink is followed.
 
-    Sockets, pipes and setuid bits are left out. If `link` returns True for a file, it has made the copy.
+    Sockets, pipes and setuid bits are left out. `shortcut` may copy a new path, and return True.
     """
     waiting = [(str(source), str(target))]
     while waiting:
         old, new = waiting.pop()
         about, exists = os.lstat(old), os.path.lexists(new)
+        if not exists and shortcut(old, new, about):
+            continue
         if stat.S_ISDIR(about.st_mode):
             if not exists:
                 os.mkdir(new, about.st_mode & 0o777 | stat.S_IRWXU)
@@ -228,7 +246,7 @@ def copy_new(
         elif not exists and stat.S_ISLNK(about.st_mode):
             os.symlink(os.readlink(old), new)
             give(new, owner)
-        elif not exists and stat.S_ISREG(about.st_mode) and not (link and link(old, new, about)):
+        elif not exists and stat.S_ISREG(about.st_mode):
             shutil.copyfile(old, new)
             os.chmod(new, about.st_mode & 0o777)
             os.utime(new, ns=(about.st_atime_ns, about.st_mtime_ns))

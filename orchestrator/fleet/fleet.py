@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -71,6 +71,7 @@ class Fleet:
     tracing: Tracing = OFF
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
+    _readers: list[Reader] = field(default_factory=list, init=False, repr=False, compare=False)
 
     @property
     def cache(self) -> Path:
@@ -83,15 +84,21 @@ class Fleet:
 
     def workspaces(self, reader: Reader | None = None) -> StoredWorkspaces:
         """Return the reader of workspaces. A given `reader` is the caller's to close."""
-        log = RecordReader(reader or self.bus.reader(), self.codec, self.topics)
+        log = RecordReader(reader or self._shared_reader(), self.codec, self.topics)
         contents = Contents(log, RedisBlobs(self.redis, self.redis_prefix))
         return StoredWorkspaces(StoredFields(self.store(WORKSPACES)), contents, self.topics.partitions)
 
     def records(self, reader: Reader | None = None) -> TaskRecords:
         """Return the reader of proposals, results and drafts. A given `reader` is the caller's to close."""
-        reader, topics = reader or self.bus.reader(), self.topics
+        reader, topics = reader or self._shared_reader(), self.topics
         ends = LogEnds(reader, topics.results, topics.partitions)
         return TaskRecords(StoredFields(self.store(RESULTS)), ends, RecordReader(reader, self.codec, topics))
+
+    def _shared_reader(self) -> Reader:
+        """Return the one reader of single records. Each has a thread until the bus closes, and views poll."""
+        if not self._readers:
+            self._readers.append(self.bus.reader())
+        return self._readers[0]
 
     def files(self, workspaces: Workspaces | None = None) -> "FileReader":
         """Return the reader of the files of snapshots."""

@@ -21,6 +21,14 @@ def pause_after(failures: int, pauses: Pauses) -> float:
     return min(first * 2.0 ** min(failures - 1, _MAX_DOUBLINGS), longest)
 
 
+def until_tick(now: float, period: float) -> float:
+    """Return the seconds to the multiple of a period that is nearest to one period from now.
+
+    Tasks that poll on the same ticks wake their process once, and share their requests to Redis.
+    """
+    return 1.5 * period - (now + period / 2) % period if period else 0.0
+
+
 async def sleep_unless(event: asyncio.Event, seconds: float) -> None:
     """Sleep, but return as soon as the event is set."""
     with suppress(TimeoutError):

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from tenacity import AsyncRetrying, retry_if_exception_type, wait_exponential
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
-from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.backoff import sleep_unless, until_tick
 
 LOOK_SECONDS = 1.0
 """The interval between two calls of `is_wanted`, unless the hint is set sooner."""
@@ -40,7 +40,7 @@ async def run_while(
     running.add_done_callback(lambda _: hint.set())
     try:
         while (left := deadline + outage - (began := clock())) > 0:
-            await sleep_unless(hint, min(left, LOOK_SECONDS))
+            await sleep_unless(hint, min(left, until_tick(began, LOOK_SECONDS)))
             hint.clear()
             if running.done():
                 if outage and clock() >= deadline and _has_failed(running):

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from itertools import groupby
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.backoff import sleep_unless, until_tick
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
 from codeconvoy.workers.redact import Redact
 
@@ -42,11 +42,11 @@ class Transcript:
     @asynccontextmanager
     async def recording(self) -> AsyncIterator[None]:
         """Store the texts while the block runs, and the rest at its end."""
-        stop = asyncio.Event()
+        stop, clock = asyncio.Event(), asyncio.get_running_loop().time
 
         async def flush_until_stopped() -> None:
             while self._pending or not stop.is_set():
-                await sleep_unless(stop, FLUSH_SECONDS)
+                await sleep_unless(stop, until_tick(clock(), FLUSH_SECONDS))
                 await self._flush()
 
         flushing = asyncio.create_task(flush_until_stopped())

@@ -15,11 +15,12 @@ from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.inbox import Inbox
 from codeconvoy.workers.agents.coding.presets import Preset, encode_message
 from codeconvoy.workers.agents.coding.printed_events import Progress, progress_after
+from codeconvoy.workers.backoff import until_tick
 from codeconvoy.workers.isolation.sandbox.session import Session
 from codeconvoy.workers.llm.prompt_store import EntryKind
 
 LOOK_SECONDS = 1.0
-"""The shortest interval between two inspections of a running agent."""
+"""The usual interval between two inspections of a running agent."""
 MAX_LOOK_SECONDS = 10.0
 """The same, at most."""
 PAUSE_FACTOR = 10
@@ -104,7 +105,8 @@ class AgentTurn:
         clock = asyncio.get_running_loop().time
         events, cpu, since, took = 0, 0.0, clock(), 0.0
         while True:
-            await asyncio.sleep(min(max(LOOK_SECONDS, PAUSE_FACTOR * took), MAX_LOOK_SECONDS))
+            rest = min(PAUSE_FACTOR * took, MAX_LOOK_SECONDS)
+            await asyncio.sleep(max(rest, until_tick(clock(), LOOK_SECONDS)))
             looked_at = clock()
             message = await self.news(self.progress)
             if self.inbox.unread and self._is_reachable():

@@ -25,6 +25,7 @@ from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots
 from codeconvoy.workers.isolation.sandbox.causes import NAMED_TESTS, describe_failed, shorten
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
+from codeconvoy.workers.tasks.checks.gate.bursts import burst_wait
 from codeconvoy.workers.tasks.checks.gate.checker import CheckRequest
 from codeconvoy.workers.tasks.checks.gate.inspection import Inspection
 from codeconvoy.workers.tasks.checks.gate.memory import CheckMemory
@@ -79,14 +80,28 @@ class Gate:
         """
         before = None
         while True:
-            await self._workspaces.catch_up(workspace)
-            head = await self._workspaces.view(workspace)
+            head = await self._head_after_burst(workspace)
             if head is None or all(entry.proposal != proposal for entry in head.gate.queue):
                 return
             if before == (now := (head.base, head.changes, head.gate.queue)):
                 raise Unavailable("gate", "its last step had no effect on the queue", "It is retried")
             before = now
             await self._step(head)
+
+    async def _head_after_burst(self, workspace: str) -> WorkspaceView | None:
+        """Read the workspace, once proposals have stopped arriving in quick succession, or fill a batch."""
+        known = 0
+        while True:
+            await self._workspaces.catch_up(workspace)
+            head, memory = await self._workspaces.view(workspace), self._memories.get(workspace)
+            if head is None or memory is None or not known < len(head.gate.queue) < BATCH_SIZE:
+                return head
+            known, entries = len(head.gate.queue), {*memory.stacked, *head.gate.queue}
+            if not (
+                seconds := burst_wait((one.since for one in entries), self._writer.now(), memory.last_pass)
+            ):
+                return head
+            await asyncio.sleep(seconds)
 
     async def check_head(
         self, head: WorkspaceView, change: int, seconds: float, log: CommandLog | None = None
@@ -121,7 +136,9 @@ class Gate:
     async def record_pass(self, head: WorkspaceView, seconds: float) -> None:
         """Record that a snapshot has passed a run outside the gate, which took this long."""
         if head.name not in self._memories:
-            self._memories[head.name] = CheckMemory(head.base, head.changes, slowest_pass=seconds)
+            self._memories[head.name] = CheckMemory(
+                head.base, head.changes, slowest_pass=seconds, last_pass=seconds
+            )
         await self._record_head(head, has_passed=True)
 
     async def record_failure(self, head: WorkspaceView, output: str) -> None:

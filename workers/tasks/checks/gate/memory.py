@@ -11,7 +11,7 @@ import msgspec
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.workspace.landing import Changed
-from codeconvoy.schemas.workspace.state import Base
+from codeconvoy.schemas.workspace.state import Base, QueueEntry
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.checks.gate.search import FLAKY_FAILURES, CheckRun
 from codeconvoy.workers.tasks.checks.gate.stack import Stack
@@ -35,6 +35,10 @@ class CheckMemory:
     """The number of times that runs were started."""
     slowest_pass: float | None = None
     """The duration of the slowest whole run that has passed, in seconds."""
+    last_pass: float = 0.0
+    """The duration of the latest one."""
+    stacked: tuple[QueueEntry, ...] = ()
+    """The proposals of the latest stack."""
     inferred_since: float | None = None
     """When the first of the batches landed that are not green because commands were left out."""
 
@@ -45,6 +49,7 @@ class CheckMemory:
             # A commit may also bring files that no change lists.
             tree ^= _difference(change.files) ^ (_hash(change.commit) if change.commit else 0)
         self.head, self.trees = stack.head.changes, [tree]
+        self.stacked = tuple(item.entry for item in stack.items)
         for item in stack.items:
             self.trees.append(self.trees[-1] ^ _difference(item.changed))
         self.runs = {one: self.runs.get(one, []) for one in self.trees}
@@ -71,6 +76,7 @@ class CheckMemory:
         self.runs_on(prefix).append(run)
         if run.has_passed and not run.tests:
             self.slowest_pass = max(seconds, run.seconds, self.slowest_pass or 0.0)
+            self.last_pass = run.seconds
 
     def reject_first(self) -> None:
         """Note that the first proposal is sent back. If it comes again unchanged, it gets new runs."""

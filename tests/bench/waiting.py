@@ -1,8 +1,9 @@
 """How long a user at a terminal waits, beside a script that does the same with git worktrees.
 
 Three agents each note when they began, and sleep. The script gives each a worktree and runs `prepare` in it.
-It merges their branches one after the other, and runs the check after each merge. Both sides do a first job
-with agents that don't sleep, which fills their caches, and then the job that counts.
+It merges their branches one after the other, and runs the check after each merge, in a worktree that keeps its
+build. Both sides do a first job with agents that don't sleep, which fills their caches, and then the job
+that counts.
 """
 
 import os
@@ -29,19 +30,18 @@ provider = "agent"
 options.argv = ["sh", "-c", 'exec sh -c "$(sed -n "s/^RUN //p" | head -1)"']
 """
 WORKTREES = """
-all=$(mktemp -d "$PWD.XXXXXX")
-git worktree add -q -B all "$all" "$BASE"
+all=$PWD.all
+[ -d "$all" ] || git worktree add -q -b all "$all" main
 (cd "$all"; eval "$PREPARE") & pids=$!
 for goal; do
     tree=$(mktemp -d "$PWD.XXXXXX")
-    git worktree add -q --detach "$tree" "$BASE"
+    git worktree add -q --detach "$tree" all
     (cd "$tree"; (eval "$PREPARE"); sh -c "${goal#RUN }"; git add -A; git commit -qm "$goal") &
     pids="$pids $!" trees="$trees $tree"
 done
 for pid in $pids; do wait "$pid"; done
 cd "$all"
 for tree in $trees; do git merge -q --no-edit "$(git -C "$tree" rev-parse HEAD)"; (eval "$CHECK"); done
-git checkout -q --detach
 """
 
 
@@ -56,7 +56,7 @@ def measure_second_job(ground: Ground) -> Iterator[Figure]:
     """Measure a job on the fleet that the first one has left lingering, and then commands about it."""
     project, repo = _generated(ground, ground.directory / "shop")
     seconds, user = ground.count(SLEEP_SECONDS, 0), User(ground.directory / "user", ROLES)
-    script = _job(repo, project, "script", seconds, partial(_with_worktrees, "main"))
+    script = _job(repo, project, "script", seconds, _with_worktrees)
     with user.lingering(repo):
         _job(repo, project, "first", 0, partial(_with_convoy, user))
         ours = _job(repo, project, "second", seconds, partial(_with_convoy, user))
@@ -95,8 +95,7 @@ def measure_project(name: str, ground: Ground) -> Iterator[Figure]:
     if ground.scale:
         project.fetch(repo)
     scripts = [
-        _job(repo, project, f"script{number}", sleep, partial(_with_worktrees, base))
-        for number, (base, sleep) in enumerate((("main", 0), ("all", seconds)))
+        _job(repo, project, f"script{n}", sleep, _with_worktrees) for n, sleep in enumerate((0, seconds))
     ]
     user = User(ground.directory / "user", ROLES)
     with user.lingering(repo):
@@ -133,8 +132,8 @@ def _job(
     return Wait(min(float(git(repo, "show", f"{branch}:{note}")) for note in notes) - began, took)
 
 
-def _with_worktrees(base: str, repo: Path, project: Project, goals: Sequence[str]) -> str:
-    variables = {"BASE": base, "PREPARE": project.prepare, "CHECK": project.check}
+def _with_worktrees(repo: Path, project: Project, goals: Sequence[str]) -> str:
+    variables = {"PREPARE": project.prepare, "CHECK": project.check}
     for who in ("AUTHOR", "COMMITTER"):
         variables |= {f"GIT_{who}_NAME": "bench", f"GIT_{who}_EMAIL": "bench@example.invalid"}
     done = subprocess.run(

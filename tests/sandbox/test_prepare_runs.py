@@ -2,6 +2,7 @@
 
 import asyncio
 import http.server
+import os
 import threading
 
 import pytest
@@ -28,6 +29,8 @@ TOOLS = {
     "pip": "#!/bin/sh\nmkdir .venv; cat *.toml shop/*.py\n",  # its setup.py imports the whole package
     "npm": "#!/bin/sh\nmkdir node_modules; cat package.json\n",
     "uv": "#!/bin/sh\nmkdir .venv; cat *.toml setup.py extra.txt; true\n",
+    "pdm": "#!/bin/sh\nmkdir .venv; cat *.toml\n",
+    "poetry": "#!/bin/sh\ncat *.toml; cp -rs $PWD/shop build\n",  # as setuptools' strict editable mode
     "virtualenv": "#!/bin/sh\nmkdir .venv; ls\n",  # `python -m` lists its working directory
     "mvn": "#!/bin/sh\nmkdir target; cat pom.xml src/*/*/* > target/classes\n",
 }
@@ -125,6 +128,13 @@ def test_new_data_causes_no_new_install(tmp_path, command):
         ("npm ci --userconfig extra.txt", PACKAGE),
         ("uv sync", {"setup.py": b"import os\n"}),
         ("uv sync", {"extra.txt": b""}),
+        ("npm ci & ls -R", PACKAGE),
+        ("npm ci", {"package.json": b'{"scripts": {"postdependencies": "ls"}}'}),
+        ("npm ci", {"package.json": b'{"scripts": {"pnpm:devPreinstall": "ls"}}'}),
+        ("npm ci", {"package.json": b'{"bin": {"shop": "./extra.txt"}}'}),
+        ("pdm install", {"pyproject.toml": b'[tool.pdm.scripts]\npost_install = "ls"\n'}),
+        ("pdm install", {"pyproject.toml": b"[tool.hatch.build.hooks.protobuf]\n"}),
+        ("pdm install", {"pyproject.toml": b'dependencies = {file = ["extra.txt"]}\n'}),
     ],
 )
 def test_new_data_counts_if_more_than_an_installer_may_have_looked_for_it(tmp_path, command, files):
@@ -132,6 +142,26 @@ def test_new_data_counts_if_more_than_an_installer_may_have_looked_for_it(tmp_pa
     project.prepare(command)
     (reason,) = reasons(project, command, {"extra.txt": b"x"})
     assert "'extra.txt'" in reason
+
+
+@pytest.mark.parametrize("path", ["shop/new.py", "shop/prices.json"])
+def test_new_files_count_if_an_installer_has_left_more_than_packages(project, path):
+    project.prepare("poetry install")
+    (reason,) = reasons(project, "poetry install", {path: b"x"})
+    assert repr(path) in reason
+
+
+def test_a_result_is_not_copied_by_a_program_of_the_checkout(project, monkeypatch):
+    command = "mkdir -p bin deep/er; cp /bin/true bin/cp; echo whole > deep/er/a"
+    monkeypatch.setenv("PATH", f"bin:{os.environ['PATH']}")
+    assert project.check("cat deep/er/a", command).strip() == "whole"
+
+
+def test_folders_that_only_a_result_has_are_writable(tmp_path):
+    project, command = Project(tmp_path, FILES | {"a/b/c/old.py": b"x"}), "touch a/made a/b/c/made"
+    project.prepare(command)
+    tree = project.tree().changed({"a/b/c/old.py": None})
+    assert project.check("touch a/b/new; ls a/b", command, tree).split() == ["c", "new"]
 
 
 def test_a_new_file_counts_only_in_a_folder_that_a_build_has_looked_at(project):

@@ -13,10 +13,17 @@ _STEP = re.compile(
     r"|(?:poetry|pdm|pipenv) +(?:install|sync)|npm +(?:ci|install|i)|(?:pnpm|yarn|bun) +install"
     r"|go +mod +download|cargo +fetch|cd)(?: .*)?"
 )
-_SHELL_LOGIC = re.compile(r"[$`*?|]")
+_SHELL_LOGIC = re.compile(r"[$`*?|]|(?<![&>])&(?![&>])")
 _SETTINGS = re.compile(r".*[.-]lock\.(?:json|yaml)|go\.sum|\.(?:npmrc|gitignore|python-version)|.*\.toml")
-_INSTALL_HOOK = re.compile(rb'"(?:(?:pre|post)?(?:install|prepare)|prepublish|dependencies)"\s*:\s*"')
-"""Finds a script of package.json that an install runs."""
+_INSTALL_HOOKS = {
+    "package.json": re.compile(
+        rb'"(?:(?:pre|post)?(?:install|prepare|dependencies)|prepublish|pnpm:devPreinstall)"\s*:\s*"'
+    ),
+    "pyproject.toml": re.compile(
+        rb"\b(?:pre|post)_(?:install|lock|build)\b|\.hooks\b(?!\.(?:vcs|version|fancy))"
+    ),
+}
+"""Find a script or a build plugin that an install runs, by the name of the manifest."""
 
 
 def has_only_run_installers(command: str, tree: SnapshotTree, read: Collection[str]) -> bool:
@@ -32,6 +39,6 @@ def has_only_run_installers(command: str, tree: SnapshotTree, read: Collection[s
 
 def _is_declarative(tree: SnapshotTree, path: str) -> bool:
     name = posixpath.basename(path)
-    if name == "package.json":
-        return not _INSTALL_HOOK.search(tree.contents.read(tree.files[path].blob))
+    if name in _INSTALL_HOOKS:
+        return not _INSTALL_HOOKS[name].search(tree.contents.read(tree.files[path].blob))
     return name != "setup.py" and (is_manifest(path) or is_document(path) or bool(_SETTINGS.fullmatch(name)))

@@ -149,7 +149,11 @@ def find_inputs(command: str, tree: SnapshotTree, accesses: Accesses, output: Pr
     }
     read = accesses.read - skimmed
     is_built = output.has_copy or has_run_modules or (projects and _RUNS_PYTHON.search(command))
-    only_installers = not is_built and has_only_run_installers(command, tree, read)
+    only_installers = (
+        not is_built and _has_written_only_packages(accesses) and has_only_run_installers(command, tree, read)
+    )
+    if only_installers:
+        names |= _data_named_in_manifests(tree, read)
     folders = _folders(
         tree, accesses.listed, read, is_install=only_installers or (is_install and not is_built)
     )
@@ -192,11 +196,25 @@ def _has_only_installed(accesses: Accesses, output: PrepareOutput) -> bool:
     return (
         any(map(is_manifest, accesses.read))
         and not any(map(is_build_file, accesses.read))
-        and all(
-            _INSTALLED.fullmatch(posixpath.basename(path)) or is_manifest(path) for path in accesses.written
-        )
+        and _has_written_only_packages(accesses)
         and all(name.startswith(".") or name in ("go", "venv") for name in output.home)
     )
+
+
+def _has_written_only_packages(accesses: Accesses) -> bool:
+    return all(
+        _INSTALLED.fullmatch(posixpath.basename(path)) or is_manifest(path) for path in accesses.written
+    )
+
+
+def _data_named_in_manifests(tree: SnapshotTree, read: Collection[str]) -> set[str]:
+    """Return names that an installer may have skipped as absent, such as a `bin` of package.json."""
+    texts = (
+        tree.contents.read(tree.files[path].blob).decode(errors="replace")
+        for path in read
+        if is_manifest(path) and not path.endswith(".lock")
+    )
+    return {name for text in texts for name in _FILE_NAME.findall(text) if is_plain_data(name)}
 
 
 def _folders(

@@ -193,7 +193,8 @@ def store_files(
         )
         target = directory / LAYER / part / path if is_shared else directory / COPIES / path
         target.parent.mkdir(parents=True, exist_ok=True)
-        give(target.parent, owner)
+        for folder in target.parents[: path.count("/")]:  # `cp` keeps their owner
+            give(folder, owner)
         copy_new(root / path, target, owner, link)
 
 
@@ -211,11 +212,12 @@ def measure(path: Path) -> int:
 def _copy_with_cp(owner: os.stat_result, source: str, target: str, about: os.stat_result) -> bool:
     """Copy a stored tree of folders, and return True. `cp` needs a third of Python's time, and no GIL."""
     is_tree = stat.S_ISDIR(about.st_mode) and about.st_nlink != 2  # not worth a process: `__pycache__`
-    if not is_tree or about.st_uid != owner.st_uid:
+    if not is_tree or about.st_uid != owner.st_uid or not (cp := shutil.which("cp", path=os.defpath)):
         return False
-    done = run_program(
-        ("cp", "-a", os.path.abspath(source), "."), COPY_SECONDS, directory=os.path.dirname(target)
-    )
+    # It starts among the project's files, outside of the sandbox. A relative entry of PATH or
+    # LD_LIBRARY_PATH, such as `node_modules/.bin`, would run their code.
+    argv = (cp, "-a", os.path.abspath(source), ".")
+    done = run_program(argv, COPY_SECONDS, environment={}, directory=os.path.dirname(target))
     if done.status:
         raise OSError(done.errors.partition("\n")[0])
     return True

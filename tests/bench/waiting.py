@@ -1,8 +1,8 @@
 """How long a user at a terminal waits, beside a script that does the same with git worktrees.
 
 Three agents each note when they began, and sleep. The script gives each a worktree and runs `prepare` in it.
-It merges their branches one after the other, and runs the check after each merge, in a worktree that keeps its
-build. Both sides do a first job with agents that don't sleep, which fills their caches, and then the job
+It merges their branches one after the other, and runs the check after each merge, in a worktree that keeps
+its build. Both sides do a first job with agents that don't sleep, which fills their caches, and then the job
 that counts.
 """
 

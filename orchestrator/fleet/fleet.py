@@ -71,6 +71,8 @@ class Fleet:
     tracing: Tracing = OFF
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
+    has_projection: bool = False
+    """Lists wait for a projection that Redis lacks, instead of being empty as in a new fleet."""
     _readers: list[Reader] = field(default_factory=list, init=False, repr=False, compare=False)
 
     @property
@@ -82,17 +84,21 @@ class Fleet:
         """Return the store in which the fold of this name keeps its states."""
         return RedisStore(self.redis, self.redis_prefix, state_name(name))
 
+    def projection(self, name: str) -> StoredFields:
+        """Return the reader of the fields of the projection of this name."""
+        return StoredFields(self.store(name), is_expected=self.has_projection)
+
     def workspaces(self, reader: Reader | None = None) -> StoredWorkspaces:
         """Return the reader of workspaces. A given `reader` is the caller's to close."""
         log = RecordReader(reader or self._shared_reader(), self.codec, self.topics)
         contents = Contents(log, RedisBlobs(self.redis, self.redis_prefix))
-        return StoredWorkspaces(StoredFields(self.store(WORKSPACES)), contents, self.topics.partitions)
+        return StoredWorkspaces(self.projection(WORKSPACES), contents, self.topics.partitions)
 
     def records(self, reader: Reader | None = None) -> TaskRecords:
         """Return the reader of proposals, results and drafts. A given `reader` is the caller's to close."""
         reader, topics = reader or self._shared_reader(), self.topics
         ends = LogEnds(reader, topics.results, topics.partitions)
-        return TaskRecords(StoredFields(self.store(RESULTS)), ends, RecordReader(reader, self.codec, topics))
+        return TaskRecords(self.projection(RESULTS), ends, RecordReader(reader, self.codec, topics))
 
     def _shared_reader(self) -> Reader:
         """Return the one reader of single records. Each has a thread until the bus closes, and views poll."""
@@ -126,7 +132,7 @@ class Fleet:
 
     def jobs(self) -> StoredJobs:
         """Return the reader of jobs."""
-        return StoredJobs(StoredFields(self.store(JOBS)), self.topics.partitions)
+        return StoredJobs(self.projection(JOBS), self.topics.partitions)
 
     def prompts(self) -> RedisPrompts:
         """Return the store of the conversations with models."""

@@ -11,7 +11,6 @@ from codeconvoy.schemas.job.voting import awaits_vote
 from codeconvoy.schemas.proposals import Proposed
 from codeconvoy.workers.runtime.projection.projector import WORKSPACES
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
-from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_fields import round_field, round_in
 
 
@@ -50,7 +49,7 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
 async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
     """Return the conflicts of commits that could not be taken in, and of rescued drafts."""
     found = []
-    fields, prefix = StoredFields(fleet.store(WORKSPACES)), round_field("", "")[:-1]
+    fields, prefix = fleet.projection(WORKSPACES), round_field("", "")[:-1]
     for number in range(fleet.topics.partitions):
         for name, raw in (await fields.scan(number, prefix)).items():
             known = round_in(raw)

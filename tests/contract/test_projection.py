@@ -278,10 +278,13 @@ def test_a_reader_that_must_see_a_change_is_not_given_less(
         async with place_in(world, request) as place:
             with pytest.raises(Unavailable, match="rebuilt"):
                 await place.workspaces(0.1).round(WORKSPACE, "t")
-            with pytest.raises(Unavailable, match="rebuilt"):  # an empty list would look like a new fleet
-                await place.workspaces(0.1).names()
+            fields = place.workspaces(0.1).fields
+            assert await StoredJobs(fields, PARTITIONS).jobs() == [], "a new fleet"
             with pytest.raises(Unavailable, match="rebuilt"):
-                await StoredJobs(place.workspaces(0.1).fields, PARTITIONS).jobs()
+                await StoredJobs(StoredFields(fields.store, 0.1, is_expected=True), PARTITIONS).jobs()
+            await fields.store.take(0, "a projector that has not caught up")
+            with pytest.raises(Unavailable, match="rebuilt"):
+                await place.workspaces(0.1).names()
             async with place.projecting():
                 # An empty log is read, too.
                 assert (await place.workspaces().round(WORKSPACE, "t")).number == 0

@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
-from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore
+from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore
 
 WAIT_SECONDS = 30.0
 """How long a read waits for the projection to catch up."""
 PAUSES = (0.01, 0.1)
 """Seconds between two looks, at first and at last."""
+_ABSENT = Loaded(0, "", (None,))
 
 Fields = Sequence[bytes | None]
 
@@ -25,6 +26,8 @@ class StoredFields:
     store: StateStore
     seconds: float = WAIT_SECONDS
     """How long a read waits."""
+    is_expected: bool = False
+    """A projection that Redis lacks altogether was lost. Otherwise it may be that of a new fleet."""
 
     async def read(
         self,
@@ -64,6 +67,8 @@ class StoredFields:
         Raises:
             Unavailable: it is not rebuilt in time, or is lost during the scan.
         """
+        if not self.is_expected and await self.store.load(partition, (LIVE,)) == _ABSENT:
+            return {}
         await self.read(partition, ())
         found = {name: value async for name, value in self.store.scan(partition, prefix)}
         if (await self.store.load(partition, (LIVE,))).fields[0] is None:

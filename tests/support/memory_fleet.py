@@ -194,6 +194,9 @@ class MemoryFleet:
             workspaces_on=lambda reader: self.workspaces(),
         )
 
+    def projection(self, name):
+        return StoredFields(self.store(name))
+
     def records(self):
         return self.connect().records()
 

@@ -10,7 +10,9 @@ from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import PartitionLost
 from codeconvoy.workers.runtime.bus.dead_letter import skip_mark
 from codeconvoy.workers.runtime.bus.protocol import Consumer, Outgoing
+from codeconvoy.workers.runtime.engine import fold_states
 from codeconvoy.workers.runtime.engine.fold_partition import LAST
+from codeconvoy.workers.runtime.engine.start_offsets import watermarks
 from codeconvoy.workers.runtime.store.partition_state import LIVE, OFFSET, StateStore, Write
 from tests.contract.fold_engines import LIMITS, Counting, Observing, place_in
 from tests.contract.pool_engines import until, until_true
@@ -182,6 +184,73 @@ def test_a_lost_store_is_rebuilt_in_silence(world: World, request: pytest.Fixtur
                 await place.until_stored("k0", 8)
                 await place.send("k0/new")
                 await place.until_written(*written, "k09")
+
+    run(go())
+
+
+@pytest.mark.parametrize("committed", [0, 2])
+def test_a_rebuilt_state_is_live_only_at_the_end_of_the_log(
+    world: World, committed: int, request: pytest.FixtureRequest
+) -> None:
+    """Readers have seen states beyond the last commit. An older one would lack jobs that they know."""
+
+    async def go() -> None:
+        async with place_in(world, request) as place:
+            if committed:
+                await place.send(*["a/"] * committed)
+                async with place.engine():
+                    await place.until_stored("a", committed)
+                await place.lose()
+            await place.send(*["a/"] * (5 - committed))
+            marked_at = []
+
+            class Noting(Interrupted):
+                async def commit(self, owner: str, writes: Sequence[Write]) -> None:
+                    marked_at.extend(
+                        one.offset for one in writes if not one.partition and LIVE in one.changes
+                    )
+                    await self.inner.commit(owner, writes)
+
+            place.store = Noting(place.store, lambda: None)
+            async with place.engine(replace(LIMITS, batch=1)):
+                await place.until_stored("a", 5)
+            assert marked_at == [5]
+
+    run(go())
+
+
+def test_readers_do_not_wait_for_records_behind_one_that_stops_the_partition(
+    world: World, request: pytest.FixtureRequest
+) -> None:
+    async def go() -> None:
+        async with place_in(world, request) as place:
+            await place.send("a/1", "b/future", "a/2")
+            async with place.engine():
+                await place.until_stored(LIVE, 1)
+
+    run(go())
+
+
+def test_readers_do_not_wait_for_records_that_the_broker_loses_during_a_rebuild(
+    world: World, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def go() -> None:
+        async with place_in(world, request) as place:
+            await place.send("a/1")
+            lost = 3
+
+            async def before_the_loss(bus, partitions):
+                found = await watermarks(bus, partitions)
+                return {at: (low, end + lost) for at, (low, end) in found.items()}
+
+            monkeypatch.setattr(fold_states, "watermarks", before_the_loss)
+            consumers: list[Consumer] = []
+            async with place.engine(LIMITS, consumers):
+                await place.until_stored("a", 1)
+                assert (await place.store.load(0, [LIVE])).fields == (None,)
+                lost = 0
+                consumers[0].disconnects += 1
+                await place.until_stored(LIVE, 1)
 
     run(go())
 

@@ -12,7 +12,7 @@ gives the same outputs, with the same ids, and readers drop repeated ones. A pro
 does not know it repeats what its successor writes; its states are refused.
 
 Once a second M is committed to the consumer group as N. If Redis is lost, everything is folded again, up to N
-without outputs. `fold_states` loads and stores the states.
+without outputs. Readers wait until it is at the end of the log. `fold_states` loads and stores the states.
 """
 
 import asyncio
@@ -241,7 +241,11 @@ class FoldEngine(Generic[S]):
 
     async def _commit(self, consumer: Consumer) -> None:
         """Commit N. If that fails, the next one does it."""
-        live = {one.at: Committed(one.position) for one in self._partitions.values() if one.is_marked}
+        live = {
+            one.at: Committed(one.position)
+            for one in self._partitions.values()
+            if one.is_marked or one.position > one.live_from
+        }
         if live != self._committed:
             with suppress(Fenced, Unavailable):
                 await consumer.commit(live)
@@ -254,6 +258,8 @@ class FoldEngine(Generic[S]):
         await self._states.check_idle(batches)
         is_reconnected = consumer.disconnects != self._disconnects
         self._disconnects = consumer.disconnects
+        if is_reconnected:
+            await self._states.update_ends()
         positions = await consumer.positions()
         for number, partition in self._partitions.items():
             if is_reconnected:
@@ -267,7 +273,7 @@ class FoldEngine(Generic[S]):
                 await self._send_again(partition, batch)
                 await self._states.show_waiting(partition)
             # Readers can't tell an empty log from a state that was lost, unless this is marked.
-            is_new = batch.position >= partition.live_from and not partition.is_marked
+            is_new = partition.needs_mark(batch.position)
             if is_new or batch.outputs or batch.again or batch.position > partition.position:
                 batches[number] = batch
         await self._commit(consumer)

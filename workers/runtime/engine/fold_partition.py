@@ -25,13 +25,15 @@ class Partition:
     """M: the next offset to fold, as stored."""
     live_from: int
     """N as it was at assignment: the outputs of earlier records are on the log."""
+    end: int
+    """The end of the log at assignment: no reader has been shown a later state."""
     recent: RecentOutputs
     resend: Sequence[str] = ()
     """Stored fields whose outputs are still to be written again: a broker may have lost them."""
     last: tuple[int, int] | None = None
     """Offset and timestamp of the record that was folded last before the assignment."""
     is_marked: bool = False
-    """The stored state is marked as live: it is at N or later."""
+    """This process has marked the stored state as live, so readers are given it."""
     due: dict[str, int] = field(default_factory=dict)
     """The deadlines of waiting states, by key."""
     reported: dict[str, tuple[int, float]] = field(default_factory=dict)
@@ -50,6 +52,15 @@ class Partition:
         elif name == LAST:
             offset, _, timestamp = value.decode().partition(":")
             self.last = int(offset), int(timestamp)
+
+    def needs_mark(self, position: int) -> bool:
+        """Whether the state at this offset is the first that readers may be given.
+
+        N would be too early, since it is committed up to a second after readers have seen a state. Behind a
+        record that has stopped the partition, they have seen nothing.
+        """
+        wanted = self.end if self.stopped_at is None else self.live_from
+        return not self.is_marked and position >= wanted
 
     def is_replaced(self, record: Record) -> bool:
         """Whether a record that is read again is another than the one that was folded at its offset."""

@@ -58,7 +58,7 @@ class FoldStates(Generic[S]):
                 await self.discard(at.partition)
                 starts[at] = position = await self._store.take(at.partition, self._owner)
             live_from = max(min(offsets.offset, end) if offsets else 0, position)
-            partition = Partition(at, position, live_from, RecentOutputs(self._limits.resend_seconds))
+            partition = Partition(at, position, live_from, end, RecentOutputs(self._limits.resend_seconds))
             async for name, value in self._store.scan(at.partition, "!"):
                 partition.take_over(name, value)
             if partition.last is not None and partition.last[0] >= limits[at][0]:
@@ -67,6 +67,17 @@ class FoldStates(Generic[S]):
             self.partitions[at.partition] = partition
             logger.info("assigned %s/%s from %s, live at %s", at.topic, at.partition, position, live_from)
         return readable(starts, limits)
+
+    async def update_ends(self) -> None:
+        """Ask again for the ends that partitions have yet to reach. A broker that has lost its last records
+        would keep readers waiting for them."""
+        if behind := [
+            one for one in self.partitions.values() if not one.is_marked and one.position < one.end
+        ]:
+            limits = await watermarks(self._context.bus, [one.at for one in behind])
+            for one in behind:
+                one.end = min(one.end, limits[one.at][1])
+                one.live_from = min(one.live_from, one.end)
 
     def forget(self, number: int) -> None:
         """Drop the cached states of a partition, also the observer's."""
@@ -134,7 +145,7 @@ class FoldStates(Generic[S]):
             if partition.position >= partition.live_from:
                 changed[number] = {key: (batch.before[key], state) for key, state in batch.states.items()}
             partition.position = batch.position
-            partition.is_marked = batch.position >= partition.live_from
+            partition.is_marked |= partition.needs_mark(batch.position)
             for key, state in batch.states.items():
                 self._cache[number, key] = state
             self._context.metrics.records.inc(batch.records)
@@ -149,7 +160,7 @@ class FoldStates(Generic[S]):
         for key, state in batch.states.items():
             changes.update(self._fold.dump(key, batch.before[key], state))
             changes.update(partition.note_wait(key, self._fold.wait(state)))
-        if batch.position >= partition.live_from and not partition.is_marked:
+        if partition.needs_mark(batch.position):
             changes[LIVE] = b"1"
         if batch.last is not None:
             changes[LAST] = f"{batch.last.offset}:{batch.last.timestamp}".encode()

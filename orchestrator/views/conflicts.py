@@ -41,7 +41,7 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
     waiting = [
         conflict_of(job, state) for job in jobs for state in job.tasks.values() if awaits_resolution(state)
     ]
-    log = RecordReader(fleet.bus.reader(), fleet.codec, fleet.topics)
+    log = fleet.records().log
     found = [one if one.path else await _with_files(log, one) for one in waiting]
     return [*found, *await conflicts_without_job(fleet)]
 

@@ -24,7 +24,6 @@ from codeconvoy.schemas.topics import file_key
 from codeconvoy.schemas.votes import Ballot
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Workspaces
-from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.source_code.charset import as_utf_8
 
 MAX_BEFORE = 5
@@ -209,8 +208,7 @@ async def causes_of(
         raise BadInput("LINE", reason, "See `git blame`")
     changes = {change.number: change for change in await fleet.workspaces().changes(workspace)}
     change = changes[number]
-    log_records = RecordReader(fleet.bus.reader(), fleet.codec, fleet.topics)
-    record = await log_records.proposal(workspace, change.offset)
+    record = await fleet.records().proposal(workspace, change.offset)
     job = await fleet.jobs().job(change.job_id) if change.job_id else None
     events = [event for event in await events_of(log, workspace, path) if event.snapshot >= number]
     tests = [

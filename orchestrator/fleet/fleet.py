@@ -19,7 +19,7 @@ from codeconvoy.workers.llm.prompt_store import KEEP, Keep, RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
-from codeconvoy.workers.runtime.bus.protocol import Bus, Reader
+from codeconvoy.workers.runtime.bus.protocol import Bus, Reader, TopicPartition
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.projection.change_feed import ChangeFeed, ChangeWaiters
 from codeconvoy.workers.runtime.projection.contents import Contents, RedisBlobs
@@ -71,8 +71,6 @@ class Fleet:
     tracing: Tracing = OFF
     keep: Keep = KEEP
     """How long prompts and replies are kept."""
-    has_projection: bool = False
-    """Lists wait for a projection that Redis lacks, instead of being empty as in a new fleet."""
     _readers: list[Reader] = field(default_factory=list, init=False, repr=False, compare=False)
 
     @property
@@ -86,7 +84,16 @@ class Fleet:
 
     def projection(self, name: str) -> StoredFields:
         """Return the reader of the fields of the projection of this name."""
-        return StoredFields(self.store(name), is_expected=self.has_projection)
+        topics = self.topics
+        topic = {JOBS: topics.jobs, WORKSPACES: topics.proposals, RESULTS: topics.results}[name]
+
+        async def is_log_empty(partition: int) -> bool:
+            if topic not in await self.bus.partition_counts([topic]):
+                return True
+            at = TopicPartition(topic, partition)
+            return (await self._shared_reader().ends([at]))[at] == 0
+
+        return StoredFields(self.store(name), is_log_empty=is_log_empty)
 
     def workspaces(self, reader: Reader | None = None) -> StoredWorkspaces:
         """Return the reader of workspaces. A given `reader` is the caller's to close."""

@@ -33,7 +33,6 @@ from codeconvoy.workers.runtime.engine.fold_consumer import FoldConsumer, FoldLi
 from codeconvoy.workers.runtime.engine.fold_engine import FoldEngine
 from codeconvoy.workers.runtime.projection import draft_parts
 from codeconvoy.workers.runtime.projection.contents import BlobCache, Contents, RedisBlobs
-from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import ResultIndex, WorkspaceProjector
 from codeconvoy.workers.runtime.projection.record_reader import RecordReader
 from codeconvoy.workers.runtime.projection.stored_fields import LogEnds, StoredFields
@@ -278,11 +277,6 @@ def test_a_reader_that_must_see_a_change_is_not_given_less(
         async with place_in(world, request) as place:
             with pytest.raises(Unavailable, match="rebuilt"):
                 await place.workspaces(0.1).round(WORKSPACE, "t")
-            fields = place.workspaces(0.1).fields
-            assert await StoredJobs(fields, PARTITIONS).jobs() == [], "a new fleet"
-            with pytest.raises(Unavailable, match="rebuilt"):
-                await StoredJobs(StoredFields(fields.store, 0.1, is_expected=True), PARTITIONS).jobs()
-            await fields.store.take(0, "a projector that has not caught up")
             with pytest.raises(Unavailable, match="rebuilt"):
                 await place.workspaces(0.1).names()
             async with place.projecting():

@@ -46,8 +46,7 @@ class FleetSession:
     """One connection to a fleet. All that it caches can be read again."""
 
     def __init__(self, fleet: Fleet) -> None:
-        # A list that is read while Redis restarts would be cached as empty, under offsets that come back.
-        self.fleet, self.timelines = replace(fleet, has_projection=True), Timelines(fleet)
+        self.fleet, self.timelines = fleet, Timelines(fleet)
         self._stores = [fleet.store(name) for name in (JOBS, WORKSPACES, RESULTS)]
         self._cache = LRUCache[Hashable, tuple[Hashable, Any]](MAX_CACHED)
         self._readings: set[asyncio.Task[Any]] = set()

@@ -1,19 +1,18 @@
 """Reads fields of the projection, once it is as far as the reader needs it."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
-from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore
+from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore
 
 WAIT_SECONDS = 30.0
 """How long a read waits for the projection to catch up."""
 PAUSES = (0.01, 0.1)
 """Seconds between two looks, at first and at last."""
-_ABSENT = Loaded(0, "", (None,))
 
 Fields = Sequence[bytes | None]
 
@@ -26,8 +25,8 @@ class StoredFields:
     store: StateStore
     seconds: float = WAIT_SECONDS
     """How long a read waits."""
-    is_expected: bool = False
-    """A projection that Redis lacks altogether was lost. Otherwise it may be that of a new fleet."""
+    is_log_empty: Callable[[int], Awaitable[bool]] | None = None
+    """Whether a partition of the log has no record. Only that tells a new fleet from a lost projection."""
 
     async def read(
         self,
@@ -67,13 +66,17 @@ class StoredFields:
         Raises:
             Unavailable: it is not rebuilt in time, or is lost during the scan.
         """
-        if not self.is_expected and await self.store.load(partition, (LIVE,)) == _ABSENT:
-            return {}
-        await self.read(partition, ())
+        if not await self._is_live(partition):
+            if self.is_log_empty is not None and await self.is_log_empty(partition):
+                return {}
+            await self.read(partition, ())
         found = {name: value async for name, value in self.store.scan(partition, prefix)}
-        if (await self.store.load(partition, (LIVE,))).fields[0] is None:
+        if not await self._is_live(partition):
             raise Unavailable("projection", "Redis has lost it, and it is being rebuilt", "Try again")
         return found
+
+    async def _is_live(self, partition: int) -> bool:
+        return (await self.store.load(partition, (LIVE,))).fields[0] is not None
 
 
 class LogEnds:

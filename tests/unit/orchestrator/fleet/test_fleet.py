@@ -1,19 +1,44 @@
-"""Views may be polled for hours."""
+"""The readers that a connected fleet gives to views."""
 
 import asyncio
 import threading
 from dataclasses import replace
 
+import pytest
 from redis.asyncio import Redis
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job_facts import CancelRequested
 from codeconvoy.schemas.topics import Topics
 from codeconvoy.workers.runtime.bus.kafka.bus import KafkaBus
 from codeconvoy.workers.runtime.bus.scope import ScopedBus
+from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from tests.support.memory_fleet import MemoryFleet
 from tests.support.ports import CLOSED
 
 
+def test_a_list_is_empty_for_a_new_fleet_and_waits_for_a_lost_projection(tmp_path):
+    async def go():
+        memory = MemoryFleet({}, tmp_path)
+        fleet = memory.connect()
+        assert await fleet.jobs().jobs() == [], "without topics"
+        async with memory.running(without=JOBS):
+            assert await fleet.jobs().jobs() == [], "with an empty log"
+            await memory.tell("job", CancelRequested(requested_by="ann"))
+        impatient = replace(fleet.jobs(), fields=replace(fleet.projection(JOBS), seconds=0))
+        with pytest.raises(Unavailable, match="rebuilt"):
+            await impatient.jobs()
+        listing = asyncio.create_task(fleet.jobs().jobs())
+        async with memory.running():
+            assert [job.job_id for job in await listing] == ["job"]
+
+    asyncio.run(go())
+
+
 def test_asking_for_the_readers_again_starts_no_further_thread():
+    """Views may be polled for hours."""
+
     def readers():
         return sum(thread.name == "kafka-reader" for thread in threading.enumerate())
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import pytest
 
@@ -69,6 +69,17 @@ class Interrupted:
 
     def scan(self, partition: int, prefix: str) -> AsyncIterator[tuple[str, bytes]]:
         return self.inner.scan(partition, prefix)
+
+
+@dataclass
+class NotingMarks(Interrupted):
+    """Notes the offsets at which the first partition is marked as live. Each assignment marks it anew."""
+
+    marked_at: set[int] = field(default_factory=set)
+
+    async def commit(self, owner: str, writes: Sequence[Write]) -> None:
+        self.marked_at |= {one.offset for one in writes if not one.partition and LIVE in one.changes}
+        await super().commit(owner, writes)
 
 
 class Died(Exception):
@@ -202,19 +213,29 @@ def test_a_rebuilt_state_is_live_only_at_the_end_of_the_log(
                     await place.until_stored("a", committed)
                 await place.lose()
             await place.send(*["a/"] * (5 - committed))
-            marked_at = []
-
-            class Noting(Interrupted):
-                async def commit(self, owner: str, writes: Sequence[Write]) -> None:
-                    marked_at.extend(
-                        one.offset for one in writes if not one.partition and LIVE in one.changes
-                    )
-                    await self.inner.commit(owner, writes)
-
-            place.store = Noting(place.store, lambda: None)
+            place.store = store = NotingMarks(place.store, lambda: None)
             async with place.engine(replace(LIMITS, batch=1)):
                 await place.until_stored("a", 5)
-            assert marked_at == [5]
+            assert store.marked_at == {5}
+
+    run(go())
+
+
+def test_a_rebuilt_state_is_not_live_at_a_record_that_was_skipped_long_ago(
+    world: World, request: pytest.FixtureRequest
+) -> None:
+    """The group has no offset, as after a week without a fleet."""
+
+    async def go() -> None:
+        async with place_in(world, request) as place:
+            await place.send("a/1", "b/future", "a/2", "b/future", "a/3")
+            producer = place.bus.producer(world.name("operator"))
+            await producer.write([skip_mark(place.letters, place.counting.topic, 0, at) for at in (1, 3)])
+            await producer.close()
+            place.store = store = NotingMarks(place.store, lambda: None)
+            async with place.engine(replace(LIMITS, skip_check_seconds=1)):
+                await place.until_stored("a", 3)
+            assert store.marked_at == {5}
 
     run(go())
 

@@ -308,3 +308,7 @@ class FoldEngine(Generic[S]):
             batch = batches.setdefault(at.partition, Batch(partition.position))
             batch.position = offset + 1
             await consumer.seek(at, offset + 1)
+        for partition in self._partitions.values():
+            if partition.stopped_at is not None and partition.position >= partition.live_from:
+                # Nobody has skipped the record, so readers have seen nothing behind it, and need not wait.
+                partition.end = min(partition.end, partition.position)

@@ -26,7 +26,7 @@ class Partition:
     live_from: int
     """N as it was at assignment: the outputs of earlier records are on the log."""
     end: int
-    """The end of the log at assignment: no reader has been shown a later state."""
+    """No reader has been shown a later state. At first, the end of the log at assignment."""
     recent: RecentOutputs
     resend: Sequence[str] = ()
     """Stored fields whose outputs are still to be written again: a broker may have lost them."""
@@ -56,11 +56,9 @@ class Partition:
     def needs_mark(self, position: int) -> bool:
         """Whether the state at this offset is the first that readers may be given.
 
-        N would be too early, since it is committed up to a second after readers have seen a state. Behind a
-        record that has stopped the partition, they have seen nothing.
+        N would be too early, since it is committed up to a second after readers have seen a state.
         """
-        wanted = self.end if self.stopped_at is None else self.live_from
-        return not self.is_marked and position >= wanted
+        return not self.is_marked and position >= self.end
 
     def is_replaced(self, record: Record) -> bool:
         """Whether a record that is read again is another than the one that was folded at its offset."""

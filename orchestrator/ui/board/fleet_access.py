@@ -35,11 +35,14 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class ProjectionOffsets:
-    """How far the projections have read each partition. If they are the same, nothing has happened."""
+    """The owner and the offset of each partition of the projections. If they are equal, nothing has happened.
 
-    jobs: tuple[int, ...]
-    workspaces: tuple[int, ...]
-    results: tuple[int, ...]
+    Offsets alone would not do: a state that was lost, rebuilt or forgotten comes back at the same one.
+    """
+
+    jobs: tuple[tuple[str, int], ...]
+    workspaces: tuple[tuple[str, int], ...]
+    results: tuple[tuple[str, int], ...]
 
 
 class FleetSession:
@@ -66,7 +69,7 @@ class FleetSession:
             if any(one.fields[0] is None for one in loaded):
                 remedy = "If this lasts, check that a projector runs: `convoy doctor`"
                 raise self.broker_error or Unavailable("Redis", "the logs are being folded into it", remedy)
-            found.append(tuple(one.offset for one in loaded))
+            found.append(tuple((one.owner, one.offset) for one in loaded))
         return ProjectionOffsets(*found)
 
     @property

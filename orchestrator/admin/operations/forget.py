@@ -10,21 +10,25 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from codeconvoy.orchestrator.admin.audit.refold import Refold
 from codeconvoy.orchestrator.admin.operations.broker_admin import BrokerAdmin
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.fleet.log_reader import LogReader, reader_of
 from codeconvoy.orchestrator.hosting.processes.access import access_by_process
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
 from codeconvoy.schemas.errors import BadInput, PartitionLost
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.topics import Topics, check_role, file_key, partition_of
 from codeconvoy.workers.detector.answers import DETECTOR
 from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.recent_outputs import PREFIX as SENT
-from codeconvoy.workers.runtime.projection.job_projector import JOBS
+from codeconvoy.workers.runtime.projection.job_projector import JOBS, JobProjector
+from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
+from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_fields import FORGOTTEN, forgotten_field, head_field
-from codeconvoy.workers.runtime.store.partition_state import RedisStore, Write
+from codeconvoy.workers.runtime.store.partition_state import LIVE, MemoryStore, RedisStore, Write
 
 ATTEMPTS = 5
 """Tries to erase a partition's fields, since its process may claim it again meanwhile."""
@@ -52,7 +56,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         BadInput: the logs hold nothing of it.
         Unavailable: the broker can't be reached.
     """
-    jobs = [job for job in await fleet.jobs().jobs() if job.spec is not None]
+    jobs = [job for job in await _read_jobs(fleet) if job.spec is not None]
     own = [job for job in jobs if job.spec is not None and job.spec.workspace == workspace]
     counts: Counter[str] = Counter()
     reader = fleet.bus.reader()
@@ -75,6 +79,18 @@ async def look(fleet: Fleet, workspace: str) -> Known:
         counts[workspace],
         tuple([name for name in sorted(names - {workspace}) if not await _is_forgotten(fleet, name)]),
     )
+
+
+async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
+    """Return all jobs; from the log if Redis lacks them, since a stopped fleet has no projector."""
+    count = fleet.topics.partitions
+    marks = await fleet.store(JOBS).load_all(dict.fromkeys(range(count), (LIVE,)))
+    if all(one.fields[0] is not None for one in marks.values()):
+        return await fleet.jobs().jobs()
+    log, store = reader_of(fleet), MemoryStore()
+    for number, end in (await log.ends(fleet.topics.jobs)).items():
+        await Refold(log, JobProjector(fleet.codec, fleet.topics), number, store).up_to(end)
+    return await StoredJobs(StoredFields(store), count).jobs()
 
 
 async def _is_forgotten(fleet: Fleet, workspace: str) -> bool:

@@ -90,3 +90,20 @@ def test_a_workspace_whose_log_was_kept_takes_no_new_work(tmp_path: Path) -> Non
         assert tree_of(repo, "convoy/w")["a.txt"][1] == b"1\n\n\n\n2\n"
 
     asyncio.run(run())
+
+
+def test_a_stopped_fleet_whose_redis_is_empty_is_looked_at_on_its_logs(tmp_path: Path) -> None:
+    """--topics needs a stopped fleet, so no projector would ever fill Redis."""
+    repo = repository(tmp_path / "repo", {"a.txt": b"one\n"})
+    pipeline = Pipeline(generate=("ones",), review=(), test=())
+    spec = JobSpec(repository=str(repo), workspace="w", goal="Count", files=("*.txt",), pipeline=pipeline)
+
+    async def run() -> None:
+        memory = MemoryFleet({"ones": replacing(b"one", b"1")}, tmp_path / "cache")
+        async with memory.running():
+            await memory.do("j", spec)
+        projected = await look(memory.connect(), "w")
+        memory.stores.clear()
+        assert await look(memory.connect(), "w") == projected and projected.jobs == {"j"}
+
+    asyncio.run(run())

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,7 @@ from redis.asyncio import Redis
 from codeconvoy.orchestrator.fleet.old_format import refuse_old_format
 from codeconvoy.schemas.deprecated.fleet_fields import with_old_fleet_fields
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
@@ -86,14 +87,17 @@ class Fleet:
         """Return the reader of the fields of the projection of this name."""
         topics = self.topics
         topic = {JOBS: topics.jobs, WORKSPACES: topics.proposals, RESULTS: topics.results}[name]
+        return StoredFields(self.store(name), used_partitions=partial(self._used_partitions, topic))
 
-        async def is_log_empty(partition: int) -> bool:
-            if topic not in await self.bus.partition_counts([topic]):
-                return True
-            at = TopicPartition(topic, partition)
-            return (await self._shared_reader().ends([at]))[at] == 0
-
-        return StoredFields(self.store(name), is_log_empty=is_log_empty)
+    async def _used_partitions(self, topic: str) -> set[int]:
+        """Return the partitions with records; none if the broker is away, since lists work without it."""
+        try:
+            if not (count := (await self.bus.partition_counts([topic])).get(topic)):
+                return set()
+            ends = await self._shared_reader().ends([TopicPartition(topic, n) for n in range(count)])
+        except Unavailable:
+            return set()
+        return {at.partition for at, end in ends.items() if end}
 
     def workspaces(self, reader: Reader | None = None) -> StoredWorkspaces:
         """Return the reader of workspaces. A given `reader` is the caller's to close."""

@@ -50,12 +50,11 @@ async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
     """Return the conflicts of commits that could not be taken in, and of rescued drafts."""
     found = []
     fields, prefix = fleet.projection(WORKSPACES), round_field("", "")[:-1]
-    for number in range(fleet.topics.partitions):
-        for name, raw in (await fields.scan(number, prefix)).items():
-            known = round_in(raw)
-            if not known.job_id and known.answer is not None and _is_conflict(known.answer):
-                workspace, _, task_id = name.removeprefix(prefix).partition(":")
-                found.append(OpenConflict(workspace, "", task_id, known.number + 1, known.answer.reason))
+    for name, raw in (await fields.scan(fleet.topics.partitions, prefix)).items():
+        known = round_in(raw)
+        if not known.job_id and known.answer is not None and _is_conflict(known.answer):
+            workspace, _, task_id = name.removeprefix(prefix).partition(":")
+            found.append(OpenConflict(workspace, "", task_id, known.number + 1, known.answer.reason))
     return found
 
 

@@ -277,6 +277,7 @@ def test_a_reader_that_must_see_a_change_is_not_given_less(
         async with place_in(world, request) as place:
             with pytest.raises(Unavailable, match="rebuilt"):
                 await place.workspaces(0.1).round(WORKSPACE, "t")
+            await place.stores["workspaces"].take(0, "a projector that has not caught up")
             with pytest.raises(Unavailable, match="rebuilt"):
                 await place.workspaces(0.1).names()
             async with place.projecting():

@@ -180,7 +180,6 @@ async def follow_all(fleet: Fleet, since: int, stop: asyncio.Event) -> None:
         await sleep_unless(stop, FLEET_POLL_SECONDS)
         with suppress(Unavailable, RedisError):  # the fleet reports its outages itself
             for job in await fleet.jobs().jobs():
-                # While Redis is rebuilt, jobs that have ended long ago appear open for a moment.
                 if job.updated_at >= since:
                     notifier.update(job, is_new=True)
     await notifier.finish()

@@ -25,9 +25,9 @@ class Partition:
     """M: the next offset to fold, as stored."""
     live_from: int
     """N as it was at assignment: the outputs of earlier records are on the log."""
-    end: int
-    """No reader has been shown a later state. At first, the end of the log at assignment."""
     recent: RecentOutputs
+    end: int = 0
+    """No reader has been shown a later state. At first, the end of the log at assignment."""
     resend: Sequence[str] = ()
     """Stored fields whose outputs are still to be written again: a broker may have lost them."""
     last: tuple[int, int] | None = None

@@ -58,7 +58,7 @@ class FoldStates(Generic[S]):
                 await self.discard(at.partition)
                 starts[at] = position = await self._store.take(at.partition, self._owner)
             live_from = max(min(offsets.offset, end) if offsets else 0, position)
-            partition = Partition(at, position, live_from, end, RecentOutputs(self._limits.resend_seconds))
+            partition = Partition(at, position, live_from, RecentOutputs(self._limits.resend_seconds), end)
             async for name, value in self._store.scan(at.partition, "!"):
                 partition.take_over(name, value)
             if partition.last is not None and partition.last[0] >= limits[at][0]:

@@ -31,11 +31,8 @@ class StoredJobs(Jobs):
 
     @override
     async def jobs(self) -> Sequence[JobState]:
-        found = [
-            await self.job(job_states.key_of(name))
-            for partition in range(self.partitions)
-            for name in await self.fields.scan(partition, job_states.job_field(""))
-        ]
+        names = await self.fields.scan(self.partitions, job_states.job_field(""))
+        found = [await self.job(job_states.key_of(name)) for name in names]
         there = [job for job in found if job is not None]
         return sorted(there, key=lambda job: (job.submitted_at, job.job_id), reverse=True)
 

@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
-from codeconvoy.workers.runtime.store.partition_state import LIVE, StateStore
+from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore
 
 WAIT_SECONDS = 30.0
 """How long a read waits for the projection to catch up."""
 PAUSES = (0.01, 0.1)
 """Seconds between two looks, at first and at last."""
+_ABSENT = Loaded(0, "", (None,))
 
 Fields = Sequence[bytes | None]
 
@@ -25,8 +26,8 @@ class StoredFields:
     store: StateStore
     seconds: float = WAIT_SECONDS
     """How long a read waits."""
-    is_log_empty: Callable[[int], Awaitable[bool]] | None = None
-    """Whether a partition of the log has no record. Only that tells a new fleet from a lost projection."""
+    used_partitions: Callable[[], Awaitable[set[int]]] | None = None
+    """Returns the partitions that are known to have records. They tell a lost projection from a new fleet."""
 
     async def read(
         self,
@@ -60,23 +61,23 @@ class StoredFields:
         remedy = "See `convoy doctor`. After an upgrade, restart the whole fleet"
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
-    async def scan(self, partition: int, prefix: str) -> Mapping[str, bytes]:
-        """Return the fields of a partition whose names start with the prefix.
+    async def scan(self, partitions: int, prefix: str) -> Mapping[str, bytes]:
+        """Return the fields whose names start with the prefix, of all of so many partitions.
 
         Raises:
-            Unavailable: it is not rebuilt in time, or is lost during the scan.
+            Unavailable: one is not rebuilt in time, or is lost during the scan.
         """
-        if not await self._is_live(partition):
-            if self.is_log_empty is not None and await self.is_log_empty(partition):
-                return {}
+        marks = await self.store.load_all(dict.fromkeys(range(partitions), (LIVE,)))
+        unused = {partition for partition, mark in marks.items() if mark == _ABSENT}
+        if unused and self.used_partitions is not None:
+            unused -= await self.used_partitions()
+        found: dict[str, bytes] = {}
+        for partition in sorted(marks.keys() - unused):
             await self.read(partition, ())
-        found = {name: value async for name, value in self.store.scan(partition, prefix)}
-        if not await self._is_live(partition):
-            raise Unavailable("projection", "Redis has lost it, and it is being rebuilt", "Try again")
+            found |= {name: value async for name, value in self.store.scan(partition, prefix)}
+            if (await self.store.load(partition, (LIVE,))).fields[0] is None:
+                raise Unavailable("projection", "Redis has lost it, and it is being rebuilt", "Try again")
         return found
-
-    async def _is_live(self, partition: int) -> bool:
-        return (await self.store.load(partition, (LIVE,))).fields[0] is not None
 
 
 class LogEnds:

@@ -41,11 +41,7 @@ class StoredWorkspaces(Workspaces):
     @override
     async def names(self) -> Sequence[str]:
         prefix = ws.head_field("")
-        found = [
-            name.removeprefix(prefix)
-            for partition in range(self.partitions)
-            for name in await self.fields.scan(partition, prefix)
-        ]
+        found = [name.removeprefix(prefix) for name in await self.fields.scan(self.partitions, prefix)]
         return sorted(found)
 
     @override

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from codeconvoy.schemas.encoding.codec import Codec
-from codeconvoy.schemas.errors import PartitionLost
-from codeconvoy.workers.runtime.bus.dead_letter import skip_mark
+from codeconvoy.schemas.errors import PartitionLost, Unavailable
+from codeconvoy.workers.runtime.bus.dead_letter import SkipMarks, skip_mark
 from codeconvoy.workers.runtime.bus.protocol import Consumer, Outgoing
 from codeconvoy.workers.runtime.engine import fold_states
 from codeconvoy.workers.runtime.engine.fold_partition import LAST
@@ -221,10 +221,19 @@ def test_a_rebuilt_state_is_live_only_at_the_end_of_the_log(
     run(go())
 
 
+@pytest.mark.parametrize("failed_looks", [0, 2])
 def test_a_rebuilt_state_is_not_live_at_a_record_that_was_skipped_long_ago(
-    world: World, request: pytest.FixtureRequest
+    world: World, failed_looks: int, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The group has no offset, as after a week without a fleet."""
+    read, outages = SkipMarks.read, [Unavailable("Kafka", "it does not answer", "Wait")] * failed_looks
+
+    async def read_after_outages(marks):
+        if outages:
+            raise outages.pop()
+        return await read(marks)
+
+    monkeypatch.setattr(SkipMarks, "read", read_after_outages)
 
     async def go() -> None:
         async with place_in(world, request) as place:

@@ -309,6 +309,6 @@ class FoldEngine(Generic[S]):
             batch.position = offset + 1
             await consumer.seek(at, offset + 1)
         for partition in self._partitions.values():
-            if partition.stopped_at is not None and partition.position >= partition.live_from:
+            if partition.at in self._stops.unskipped and partition.position >= partition.live_from:
                 # Nobody has skipped the record, so readers have seen nothing behind it, and need not wait.
                 partition.end = min(partition.end, partition.position)

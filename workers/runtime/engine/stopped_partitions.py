@@ -22,6 +22,8 @@ class Stops:
         self._marks = SkipMarks(bus, dead_letters)
         self._health, self._metrics = health, metrics
         self._offsets: dict[TopicPartition, int] = {}
+        self.unskipped: set[TopicPartition] = set()
+        """The stops for which a look at the log has found no mark. A look that fails tells nothing."""
 
     def __len__(self) -> int:
         return len(self._offsets)
@@ -40,6 +42,7 @@ class Stops:
     def forget(self, at: TopicPartition) -> None:
         """Forget the stop of a partition that goes on, or has another owner."""
         self._offsets.pop(at, None)
+        self.unskipped.discard(at)
         self._health.stopped.pop(at, None)
         self._metrics.stopped.set(len(self))
 
@@ -55,4 +58,5 @@ class Stops:
         found = {at: n for at, n in self._offsets.items() if (at.topic, at.partition, n) in points}
         for at in found:
             self.forget(at)
+        self.unskipped = set(self._offsets)
         return found

@@ -57,8 +57,8 @@ class StoredFields:
 
         if (fields := await poll(load, PAUSES, self.seconds)) is not None:
             return fields
-        state = f"has not reached {wanted}" if is_live else "is being rebuilt"
-        remedy = "See `convoy doctor`. After an upgrade, restart the whole fleet"
+        state = f"has not reached {wanted}" if is_live else "has not been rebuilt"
+        remedy = "If no fleet runs, start one: `convoy up`. After an upgrade, restart it. See `convoy doctor`"
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
     async def scan(self, partitions: int, prefix: str) -> Mapping[str, bytes]:

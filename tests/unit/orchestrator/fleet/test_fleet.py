@@ -27,8 +27,9 @@ def test_a_list_is_empty_for_a_new_fleet_and_waits_for_a_lost_projection(tmp_pat
             assert await fleet.jobs().jobs() == [], "with an empty log"
             await memory.tell("job", CancelRequested(requested_by="ann"))
         impatient = replace(fleet.jobs(), fields=replace(fleet.projection(JOBS), seconds=0))
-        with pytest.raises(Unavailable, match="rebuilt"):
+        with pytest.raises(Unavailable, match="rebuilt") as waited:
             await impatient.jobs()
+        assert "`convoy up`" in waited.value.remedy, "a stopped fleet rebuilds nothing"
         listing = asyncio.create_task(fleet.jobs().jobs())
         async with memory.running():
             assert [job.job_id for job in await listing] == ["job"]

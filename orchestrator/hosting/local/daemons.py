@@ -26,6 +26,7 @@ from codeconvoy.schemas.errors import Unavailable
 READY_SECONDS = 60.0
 STOP_SECONDS = 15.0
 _POLL_SECONDS = 0.05
+_CONNECT_SECONDS = 5.0
 _LOG_TAIL_BYTES = 2_000
 _CAUSE_BYTES, _CAUSE_CHARS = 64_000, 300
 _CAUSES = (
@@ -40,14 +41,18 @@ logger = logging.getLogger(__name__)
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports on 127.0.0.1 that are free now. Another process may take one first; a service that finds
-    its port taken logs that and ends."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    try:
-        return [int(held.getsockname()[1]) for held in sockets]
-    finally:
-        for held in sockets:
-            held.close()
+    """Return ports on 127.0.0.1 for servers that set SO_REUSEADDR. For a minute, the system gives them to
+    nobody who asks for any port: a JVM binds its own many seconds after it was told the number."""
+    return [_reserve_port() for _ in range(count)]
+
+
+def _reserve_port() -> int:
+    """Leave a connection in TIME_WAIT on a new port. Unlike a bound socket, that needs no owner."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port: int = server.getsockname()[1]
+        with socket.create_connection(("127.0.0.1", port), _CONNECT_SECONDS):
+            server.accept()[0].close()  # the side that closes first is the one that waits
+    return port
 
 
 class _Note(msgspec.Struct, frozen=True):
@@ -233,7 +238,7 @@ class Daemon:
         """Kill it if it runs, and start it again.
 
         Raises:
-            Unavailable: as for `start`, with the cause from its log as the reason.
+            Unavailable: as for `start`, with its log named in the reason.
         """
         self.kill()
         try:
@@ -241,8 +246,7 @@ class Daemon:
         except Unavailable as failed:
             if failed.__cause__ is not None:  # the fault is not the daemon's
                 raise
-            reason = f"{failed.reason}: {cause_in(self._read_log())} (see {self.log})"
-            raise Unavailable(self.name, reason, failed.remedy) from failed
+            raise Unavailable(self.name, f"{failed.reason} (see {self.log})", failed.remedy) from failed
 
     def _read_log(self) -> str:
         """Return the end of what it has logged since its latest start."""
@@ -303,4 +307,6 @@ class Daemon:
 
     def _failed(self, how: str) -> Unavailable:
         tail = self.log.read_bytes()[-_LOG_TAIL_BYTES:].decode(errors="replace").strip()
-        return Unavailable(self.name, f"it {how}", f"Its log {self.log} ends with:\n{tail}")
+        # A command that has started a fleet on demand shows only the first line of the remedy.
+        remedy = f"See {self.log}\nIt ends with:\n{tail}"
+        return Unavailable(self.name, f"it {how}: {cause_in(self._read_log())}", remedy)

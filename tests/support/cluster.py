@@ -150,7 +150,8 @@ def _git_remote(directory: Path) -> Iterator[str]:
     repository(directory / "project", {"README.md": b"A project.\n"}, bare=True)
     [port] = free_ports(1)
     options = ("--listen=127.0.0.1", f"--port={port}", "--export-all", "--enable=receive-pack")
-    daemon = Daemon("git", ["git", "daemon", *options, f"--base-path={directory}"], directory / "git.log")
+    argv = ["git", "daemon", "--reuseaddr", *options, f"--base-path={directory}"]
+    daemon = Daemon("git", argv, directory / "git.log")
 
     def listens() -> bool:
         with closing(socket.socket()) as probe:

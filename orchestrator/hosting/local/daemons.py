@@ -42,14 +42,24 @@ logger = logging.getLogger(__name__)
 
 def free_ports(count: int) -> list[int]:
     """Return ports on 127.0.0.1 for servers that set SO_REUSEADDR. For a minute, the system gives them to
-    nobody who asks for any port: a JVM binds its own many seconds after it was told the number."""
-    return [_reserve_port() for _ in range(count)]
+    nobody who asks for any port: a JVM binds its own many seconds after it was told the number.
+
+    Raises:
+        Unavailable: no connection can be made on 127.0.0.1.
+    """
+    try:
+        return [_reserve_port() for _ in range(count)]
+    except OSError as error:
+        reason = f"no port can be reserved: {error.strerror or error}"
+        remedy = "Check that the loopback interface is up, and that no firewall blocks it"
+        raise Unavailable("127.0.0.1", reason, remedy) from error
 
 
 def _reserve_port() -> int:
     """Leave a connection in TIME_WAIT on a new port. Unlike a bound socket, that needs no owner."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         port: int = server.getsockname()[1]
+        server.settimeout(_CONNECT_SECONDS)
         with socket.create_connection(("127.0.0.1", port), _CONNECT_SECONDS):
             server.accept()[0].close()  # the side that closes first is the one that waits
     return port

@@ -28,7 +28,7 @@ from codeconvoy.workers.runtime.projection.jobs import StoredJobs
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.projection.stored_fields import StoredFields
 from codeconvoy.workers.runtime.projection.workspace_fields import FORGOTTEN, forgotten_field, head_field
-from codeconvoy.workers.runtime.store.partition_state import LIVE, MemoryStore, RedisStore, Write
+from codeconvoy.workers.runtime.store.partition_state import MemoryStore, RedisStore, Write, load_live_marks
 
 ATTEMPTS = 5
 """Tries to erase a partition's fields, since its process may claim it again meanwhile."""
@@ -84,7 +84,7 @@ async def look(fleet: Fleet, workspace: str) -> Known:
 async def _read_jobs(fleet: Fleet) -> Sequence[JobState]:
     """Return all jobs; from the log if Redis lacks them, since a stopped fleet has no projector."""
     count = fleet.topics.partitions
-    marks = await fleet.store(JOBS).load_all(dict.fromkeys(range(count), (LIVE,)))
+    marks = await load_live_marks(fleet.store(JOBS), count)
     if all(one.fields[0] is not None for one in marks.values()):
         return await fleet.jobs().jobs()
     log, store = reader_of(fleet), MemoryStore()

@@ -40,7 +40,7 @@ from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 from codeconvoy.workers.runtime.engine.handler import GRACE_SECONDS
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
-from codeconvoy.workers.runtime.store.partition_state import LIVE
+from codeconvoy.workers.runtime.store.partition_state import load_live_marks
 
 EMBEDDED_PARTITIONS = 4
 """The partition count that librdkafka's mock cluster gives every topic."""
@@ -188,10 +188,10 @@ async def create_topics(fleet: Fleet) -> None:
 
 async def is_projected(fleet: Fleet) -> bool:
     """Whether the logs have been folded into Redis. Until then, lists of jobs would be incomplete."""
-    wanted = dict.fromkeys(range(fleet.topics.partitions), (LIVE,))
     try:
         for store in map(fleet.store, (JOBS, WORKSPACES, RESULTS, DETECTOR)):
-            if any(one.fields[0] is None for one in (await store.load_all(wanted)).values()):
+            marks = await load_live_marks(store, fleet.topics.partitions)
+            if any(one.fields[0] is None for one in marks.values()):
                 return False
     except Unavailable:  # a Redis that comes back is empty
         return False

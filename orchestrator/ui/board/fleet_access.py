@@ -21,7 +21,7 @@ from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.runtime.bus.scope import ScopedBus
 from codeconvoy.workers.runtime.projection.job_projector import JOBS
 from codeconvoy.workers.runtime.projection.projector import RESULTS, WORKSPACES
-from codeconvoy.workers.runtime.store.partition_state import LIVE
+from codeconvoy.workers.runtime.store.partition_state import load_live_marks
 
 IDLE_SECONDS = 30.0
 """After this time without a visitor, the connections are closed."""
@@ -63,9 +63,9 @@ class FleetSession:
         Raises:
             Unavailable: Redis can't be reached, or a projection is incomplete.
         """
-        wanted, found = dict.fromkeys(range(self.fleet.topics.partitions), (LIVE,)), []
+        found = []
         for store in self._stores:
-            loaded = (await store.load_all(wanted)).values()
+            loaded = (await load_live_marks(store, self.fleet.topics.partitions)).values()
             if any(one.fields[0] is None for one in loaded):
                 remedy = "If this lasts, check that a projector runs: `convoy doctor`"
                 raise self.broker_error or Unavailable("Redis", "the logs are being folded into it", remedy)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
-from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore
+from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore, load_live_marks
 
 WAIT_SECONDS = 30.0
 """How long a read waits for the projection to catch up."""
@@ -67,7 +67,7 @@ class StoredFields:
         Raises:
             Unavailable: one is not rebuilt in time, or is lost during the scan.
         """
-        marks = await self.store.load_all(dict.fromkeys(range(partitions), (LIVE,)))
+        marks = await load_live_marks(self.store, partitions)
         unused = {partition for partition, mark in marks.items() if mark == _ABSENT}
         if unused and self.used_partitions is not None:
             unused -= await self.used_partitions()

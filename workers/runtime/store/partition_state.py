@@ -117,6 +117,11 @@ class StateStore(Protocol):
         ...
 
 
+async def load_live_marks(store: StateStore, count: int) -> Mapping[int, Loaded]:
+    """Load each of `count` partitions with one field, which is None unless the partition is live."""
+    return await store.load_all(dict.fromkeys(range(count), (LIVE,)))
+
+
 def state_key(prefix: str, name: str, partition: int) -> str:
     """Return the Redis key of the hash with a partition's states and its M: one slot of a cluster."""
     return f"{{{prefix}:{name}:{partition}}}"

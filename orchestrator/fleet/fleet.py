@@ -90,7 +90,7 @@ class Fleet:
         return StoredFields(self.store(name), used_partitions=partial(self._used_partitions, topic))
 
     async def _used_partitions(self, topic: str) -> set[int]:
-        """Return the partitions with records; none if the broker is away, since lists work without it."""
+        """Return the partitions with records; none if Kafka is unavailable, since lists work without it."""
         try:
             if not (count := (await self.bus.partition_counts([topic])).get(topic)):
                 return set()

@@ -41,8 +41,9 @@ logger = logging.getLogger(__name__)
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports on 127.0.0.1 for servers that set SO_REUSEADDR. For a minute, the system gives them to
-    nobody who asks for any port: a JVM binds its own many seconds after it was told the number.
+    """Reserve ports on 127.0.0.1 for servers that set SO_REUSEADDR.
+
+    For a minute, Linux does not assign them as ephemeral ports. A JVM takes many seconds to bind its port.
 
     Raises:
         Unavailable: no connection can be made on 127.0.0.1.

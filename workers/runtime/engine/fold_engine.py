@@ -310,5 +310,5 @@ class FoldEngine(Generic[S]):
             await consumer.seek(at, offset + 1)
         for partition in self._partitions.values():
             if partition.at in self._stops.unskipped and partition.position >= partition.live_from:
-                # Nobody has skipped the record, so readers have seen nothing behind it, and need not wait.
+                # Nobody has skipped the record, so readers have seen nothing after it, and need not wait.
                 partition.end = min(partition.end, partition.position)

@@ -27,7 +27,7 @@ class Partition:
     """N as it was at assignment: the outputs of earlier records are on the log."""
     recent: RecentOutputs
     end: int = 0
-    """No reader has been shown a later state. At first, the end of the log at assignment."""
+    """The offset from which readers are given the state. At first, the end of the log at assignment."""
     resend: Sequence[str] = ()
     """Stored fields whose outputs are still to be written again: a broker may have lost them."""
     last: tuple[int, int] | None = None

@@ -23,7 +23,7 @@ class Stops:
         self._health, self._metrics = health, metrics
         self._offsets: dict[TopicPartition, int] = {}
         self.unskipped: set[TopicPartition] = set()
-        """The stops for which a look at the log has found no mark. A look that fails tells nothing."""
+        """The stopped partitions for which the last successful read of the log found no skip mark."""
 
     def __len__(self) -> int:
         return len(self._offsets)

@@ -58,14 +58,17 @@ class StoredFields:
         if (fields := await poll(load, PAUSES, self.seconds)) is not None:
             return fields
         state = f"has not reached {wanted}" if is_live else "has not been rebuilt"
-        remedy = "If no fleet runs, start one: `convoy up`. After an upgrade, restart it. See `convoy doctor`"
+        remedy = (
+            "If no fleet runs, start one: `convoy up`. After an upgrade, restart the whole fleet. "
+            "See `convoy doctor`"
+        )
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
     async def scan(self, partitions: int, prefix: str) -> Mapping[str, bytes]:
-        """Return the fields whose names start with the prefix, of all of so many partitions.
+        """Return the fields whose names start with the prefix. `partitions` is the partition count.
 
         Raises:
-            Unavailable: one is not rebuilt in time, or is lost during the scan.
+            Unavailable: a partition is not rebuilt in time, or is lost during the scan.
         """
         marks = await load_live_marks(self.store, partitions)
         unused = {partition for partition, mark in marks.items() if mark == _ABSENT}

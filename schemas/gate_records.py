@@ -26,6 +26,10 @@ class GateSettings(_Record, frozen=True, kw_only=True):
     """A command that runs the tests which are named as its arguments; empty: there is none."""
     services: dict[str, ServiceSpec] = {}
     """The servers that run beside the check."""
+    prepare_inputs: tuple[str, ...] = ()
+    """Globs of the files on which the result of `prepare` depends; empty: they are not declared."""
+    fresh_check: bool = False
+    """Each run installs and builds from scratch, and reuses nothing but downloads."""
 
 
 class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GateConfigured"):

@@ -17,6 +17,7 @@ class CheckSetup:
 
     check: str = ""
     prepare: str = ""
+    prepare_inputs: tuple[str, ...] = ()
     directory: str = ""
     check_report: str = ""
     recheck: str = ""
@@ -41,6 +42,7 @@ class CheckSetup:
         return cls(
             check=base.check,
             prepare=gate.prepare,
+            prepare_inputs=gate.prepare_inputs,
             directory=gate.directory,
             check_report=gate.check_report,
             recheck=gate.recheck,

@@ -692,8 +692,8 @@ components:
             confirms_unchecked: false
         prepare:
           description: A shell command that installs what the project depends on. It runs with the internet and
-            without keys, once for each content of the lock files. Coding agents, tests and the check find its results
-            in their checkouts.
+            without keys, once for each content of `prepare_inputs`. Coding agents, tests and the check find its
+            results in their checkouts.
           type: string
           default: ''
         check:
@@ -843,6 +843,17 @@ components:
           description: The role that takes over an author's task if that fails, with its draft and the reason.
           type: string
           default: ''
+        prepare_inputs:
+          description: 'Globs of the files on which the result of `prepare` depends, from `directory`. Default:
+            manifests and lock files if `convoy init` knows the command, else all files.'
+          type: array
+          items:
+            type: string
+          default: []
+        fresh_check:
+          description: Before the job succeeds, `prepare` and the check run on its last commit, and reuse only downloads.
+          type: boolean
+          default: true
       required:
       - repository
       additionalProperties: false

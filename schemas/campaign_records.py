@@ -24,6 +24,7 @@ class Finder(_Record, frozen=True, kw_only=True):
     prepare: str = ""
     directory: str = ""
     services: dict[str, ServiceSpec] = {}
+    prepare_inputs: tuple[str, ...] = ()
 
 
 class Quota(_Record, frozen=True, kw_only=True):

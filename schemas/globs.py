@@ -90,6 +90,13 @@ def from_top(glob: str, folder: str) -> str:
     return f"{literal_glob(folder)}/{glob.lstrip('/') if '/' in glob.rstrip('/') else f'**/{glob}'}"
 
 
+def from_directory(glob: str, directory: str) -> str:
+    """Return `from_top` of a glob that may begin with `../`. One that leaves the repository keeps a `..`."""
+    while directory and glob.lstrip("/").startswith("../"):
+        glob, directory = glob.lstrip("/").removeprefix(".."), posixpath.dirname(directory)
+    return from_top(glob, directory)
+
+
 @lru_cache(maxsize=1_000)
 def _compile(glob: str) -> pathspec.GitIgnoreSpec:
     return pathspec.GitIgnoreSpec.from_lines([glob])

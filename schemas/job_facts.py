@@ -63,6 +63,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """Votes count beyond the version that they were cast on. False in records from before that rule."""
     has_pauses: bool = False
     """Pauses move the job's deadlines. False in records from before that rule."""
+    may_check_fresh: bool = False
+    """The spec's `fresh_check` applies. False in records from before that setting."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

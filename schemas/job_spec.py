@@ -278,7 +278,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     human: HumanSpec = HumanSpec()
     prepare: str = ""
     """A shell command that installs what the project depends on. It runs with the internet and without keys,
-    once for each content of the lock files. Coding agents, tests and the check find its results in their
+    once for each content of `prepare_inputs`. Coding agents, tests and the check find its results in their
     checkouts."""
     check: str = ""
     """A shell command, run on the final tree in the sandbox; its exit status decides the job. A job file
@@ -333,6 +333,11 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """A campaign's change never lands if it silences the finder, changes its settings or deletes a file."""
     escalate: str = ""
     """The role that takes over an author's task if that fails, with its draft and the reason."""
+    prepare_inputs: tuple[str, ...] = ()
+    """Globs of the files on which the result of `prepare` depends, from `directory`. Default: manifests and
+    lock files if `convoy init` knows the command, else all files."""
+    fresh_check: bool = True
+    """Before the job succeeds, `prepare` and the check run on its last commit, and reuse only downloads."""
 
     @cached_property  # the fold asks for each task
     def mode(self) -> JobMode:

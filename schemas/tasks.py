@@ -178,6 +178,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """Find out whether `prepare` and the command, which may be empty, can run at all."""
     check_report: str = ""
     """The job's `check_report`."""
+    is_fresh: bool = False
+    """Only a run that has reused nothing but downloads counts."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):
@@ -280,6 +282,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The servers that run beside a coding agent, tests and the check."""
     hooks: str = ""
     """The job's `hooks`."""
+    prepare_inputs: tuple[str, ...] = ()
+    """The job's `prepare_inputs`."""
 
     @property
     def subject(self) -> str:

@@ -60,6 +60,8 @@ async def _check_head(fleet: Fleet, workspace: str) -> bool:
     view = await fleet.workspaces().view(workspace)
     if view is None or view.base.gate is None or view.gate.green in (None, view.changes):
         return False
-    work = CheckWork(command=view.base.check, prepare=view.base.gate.prepare)
+    work = CheckWork(
+        command=view.base.check, prepare=view.base.gate.prepare, is_fresh=view.base.gate.fresh_check
+    )
     await run_task(fleet, workspace, work, view.changes, 2 * view.base.gate.seconds)
     return True

@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.job_file.protect_checks import protect_problems
 from codeconvoy.orchestrator.job_file.pull_request_checks import pull_request_problems
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Consistency, Strategy
-from codeconvoy.schemas.globs import compile_glob, compile_globs
+from codeconvoy.schemas.globs import compile_glob, compile_globs, from_directory
 from codeconvoy.schemas.job.rules import check_rules
 from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.job_spec import (
@@ -168,6 +168,7 @@ def problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:
         ),
         partial(_check_spelling, spec.test_directory, "test_directory", spec.test_directory.rstrip("/")),
         partial(check_reporting, spec.check, spec.check_report, spec.recheck, spec.directory),
+        partial(_check_prepare_inputs, spec),
     )
     for text in texts:
         try:
@@ -212,6 +213,14 @@ def check_reporting(check: str, report: str, recheck: str, directory: str) -> No
         reason = f"{report!r} is not a relative path of files"
         raise BadInput("check_report", reason, "Write it like junit.xml or reports/*.xml")
     compile_glob(posixpath.normpath(posixpath.join(directory, report)), "check_report")
+
+
+def _check_prepare_inputs(spec: JobSpec) -> None:
+    if spec.prepare_inputs and not spec.prepare:
+        raise BadInput("prepare_inputs", "there is no `prepare` that could read them", "Set prepare, too")
+    # A glob that can't match would match nothing below a folder either, but would no longer look wrong.
+    compile_globs([glob.rpartition("../")[2] for glob in spec.prepare_inputs], "prepare_inputs")
+    compile_globs([from_directory(glob, spec.directory) for glob in spec.prepare_inputs], "prepare_inputs")
 
 
 def _work(spec: JobSpec) -> Iterator[BadInput]:

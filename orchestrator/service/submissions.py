@@ -58,6 +58,7 @@ def submitted_job(job_id: str, spec: JobSpec, submission: Submission, now: int) 
         may_use_gate=True,
         remembers_votes=True,
         has_pauses=True,
+        may_check_fresh=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -33,6 +33,8 @@ def gate_settings(step: Step) -> GateSettings | None:
         check_report=spec.check_report,
         recheck=spec.recheck,
         services=spec.services,
+        prepare_inputs=spec.prepare_inputs,
+        fresh_check=step.job.switches.has_fresh_check,
     )
 
 

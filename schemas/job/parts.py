@@ -37,6 +37,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """Reviewers get earlier votes, a person's rejection holds, and an approval can survive a rework."""
     has_pauses: bool = False
     """The job gets heartbeats, and pauses move its deadlines."""
+    has_fresh_check: bool = False
+    """The job succeeds only after `prepare` and the check have passed from scratch."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

@@ -36,7 +36,10 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
         submitted_at=timestamp,
         deadline=step.no_deadline_yet,
         switches=Switches(
-            has_preflight=fact.has_preflight, remembers_votes=fact.remembers_votes, has_pauses=fact.has_pauses
+            has_preflight=fact.has_preflight,
+            remembers_votes=fact.remembers_votes,
+            has_pauses=fact.has_pauses,
+            has_fresh_check=fact.may_check_fresh and fact.spec.fresh_check,
         ),
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),
     )

@@ -25,7 +25,12 @@ def start_check(step: Step) -> bool:
             job.ends_as is None and not checks and bool(spec.check or (job.has_gate and step.tally.changes))
         )
     if is_due:
-        work = CheckWork(command=spec.check, prepare=spec.prepare, check_report=spec.check_report)
+        work = CheckWork(
+            command=spec.check,
+            prepare=spec.prepare,
+            check_report=spec.check_report,
+            is_fresh=job.switches.has_fresh_check,
+        )
         step.send_to_service(_task_id(step, "check", len(checks)), work)
     return is_due
 

@@ -243,6 +243,7 @@ class Step:
             work=work,
             services=spec.services,
             hooks=spec.hooks,
+            prepare_inputs=spec.prepare_inputs,
         )
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)

@@ -32,6 +32,8 @@ _MEANINGS = {
     "budget": "The most dollars that one job may cost; 0 means no limit.",
     "parallel": f"How many agents work at once, up to {MAX_PARALLEL}.",
     "protect": "A list of globs, as in a .gitignore, of the files that no agent may change.",
+    "prepare_inputs": "Globs of the files that `prepare` depends on. It runs again if one of them changes.",
+    "fresh_check": "If false, a job may succeed without a last run from scratch. For very long builds.",
     "hooks": "Runs on each agent's changed files: pre-commit, husky, lefthook or a command.",
     "services": "A server that runs beside each agent and each check, in their sandbox.",
 }
@@ -48,6 +50,8 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     budget: Annotated[float, msgspec.Meta(ge=0, le=2**31 - 1)] = 0.0
     parallel: Annotated[int, msgspec.Meta(ge=0, le=MAX_PARALLEL)] = 0
     protect: tuple[str, ...] = ()
+    prepare_inputs: tuple[str, ...] = ()
+    fresh_check: bool = True
     hooks: str = ""
     services: dict[str, ServiceSpec] = {}
 
@@ -59,6 +63,8 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     def overridden(self, **options: object) -> "JobDefaults":
         """Return the defaults with the options of a command line. An absent option is None."""
         given = {name: value for name, value in options.items() if value is not None}
+        if given.get("prepare", self.prepare) != self.prepare:  # another command may read other files
+            given.setdefault("prepare_inputs", ())
         if given.get("check", self.check) != self.check:  # another check does not write this one's report
             given.setdefault("check_report", "")
         if given.get("check_report", self.check_report) != self.check_report:
@@ -77,6 +83,7 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         checks = moved(**split_check(self.check))
         return self.overridden(
             **moved(prepare=self.prepare, recheck=self.recheck),
+            prepare_inputs=tuple(from_top(glob, way).lstrip("/") for glob in self.prepare_inputs),
             check=checks.get("") or (join_checks(checks) if checks else ""),
             check_report=self.check_report and os.path.join(way, self.check_report),
             services={

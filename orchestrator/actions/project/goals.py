@@ -150,6 +150,8 @@ def job_of_goals(
         protect=chosen.protect,
         services=chosen.services,
         hooks=chosen.hooks,
+        prepare_inputs=chosen.prepare_inputs,
+        fresh_check=chosen.fresh_check,
     )
 
 

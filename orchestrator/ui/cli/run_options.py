@@ -230,7 +230,7 @@ def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
 
 
 def _overridden(spec: JobSpec, options: RunOptions) -> JobSpec:
-    names = ("prepare", "check", "check_report", "recheck", "parallel")
+    names = ("prepare", "prepare_inputs", "check", "check_report", "recheck", "parallel")
     chosen = options.over(
         JobDefaults(budget=spec.budget.usd, **{name: getattr(spec, name) for name in names})
     )

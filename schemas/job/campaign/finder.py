@@ -7,7 +7,13 @@ from codeconvoy.schemas.job_spec import JobSpec
 def finder_of(spec: JobSpec) -> Finder:
     """Return a job's finder. Its command is empty if the job has none."""
     command = spec.until or spec.retry.finder
-    return Finder(command=command, prepare=spec.prepare, directory=spec.directory, services=spec.services)
+    return Finder(
+        command=command,
+        prepare=spec.prepare,
+        directory=spec.directory,
+        services=spec.services,
+        prepare_inputs=spec.prepare_inputs,
+    )
 
 
 def quota_of(spec: JobSpec, claims: tuple[int, ...] = ()) -> Quota | None:

@@ -29,6 +29,7 @@ class CheckSetup:
         return cls(
             check=check,
             prepare=task.prepare,
+            prepare_inputs=task.prepare_inputs,
             directory=task.directory,
             check_report=check_report,
             services=task.services,

@@ -100,6 +100,7 @@ def init(
         protect=replaced.protect,
         services=replaced.services,
         hooks=replaced.hooks,
+        fresh_check=replaced.fresh_check,
     )
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
     chosen = with_services_and_hooks(chosen, tree, start.directory, trial)
@@ -190,6 +191,7 @@ def _try_commands(
     setup = CheckSetup(
         check=chosen.check,
         prepare=chosen.prepare,
+        prepare_inputs=chosen.prepare_inputs,
         directory=directory,
         check_report=chosen.check_report,
         services=chosen.services,

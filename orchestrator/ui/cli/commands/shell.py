@@ -63,7 +63,12 @@ def shell(
         stderr().print(plain(f"Warning: the checkout lacks {describe_missing(tree)}"))
     words = command or [_SHELL]
     line = words[0] if len(words) == 1 else shlex.join(words)
-    setup = CheckSetup(prepare=prepare, directory=start.directory, services=defaults.services)
+    setup = CheckSetup(
+        prepare=prepare,
+        prepare_inputs=defaults.prepare_inputs,
+        directory=start.directory,
+        services=defaults.services,
+    )
     commands = local_commands(settings, setup, printed_log())
     for problem in commands.preparations.policy.toolchains.problems:
         stderr().print(plain(f"Warning: {problem}"))

@@ -455,6 +455,22 @@ def test_tests_and_the_check_get_what_the_job_prepares() -> None:
     assert world.one(CheckWork)[1].prepare == "npm ci"
 
 
+@pytest.mark.parametrize(
+    ("is_new_log", "setting", "is_fresh"), [(True, True, True), (True, False, False), (False, True, False)]
+)
+def test_the_last_check_is_fresh_unless_it_is_turned_off_or_the_log_is_old(
+    is_new_log: bool, setting: bool, is_fresh: bool
+) -> None:
+    world = JobWorld()
+    job = spec(pipeline=EDITS_ONLY, prepare="p", prepare_inputs=("*.lock",), check="c", fresh_check=setting)
+    world.say(JobSubmitted(spec=job, may_check_fresh=is_new_log))
+    world.imports("a.py")
+    world.writes(world.one(EditWork))
+    world.closes()
+    task, work = world.one(CheckWork)
+    assert (work.is_fresh, task.prepare_inputs) == (is_fresh, ("*.lock",))
+
+
 def test_a_job_that_can_not_be_published_says_why() -> None:
     world = editing()
     world.writes(world.one(EditWork))

@@ -73,7 +73,12 @@ class SandboxFinders(Finders):
         return census
 
     async def _run(self, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog) -> FinderRun:
-        setup = CheckSetup(prepare=finder.prepare, directory=finder.directory, services=finder.services)
+        setup = CheckSetup(
+            prepare=finder.prepare,
+            prepare_inputs=finder.prepare_inputs,
+            directory=finder.directory,
+            services=finder.services,
+        )
         written = _WrittenFiles(tree, named_reports(finder.command, finder.directory, tree.files))
         commands = SnapshotCommands(self._preparations, setup, log, written.collect)
         try:

@@ -11,7 +11,7 @@ from codeconvoy.schemas.job.state import TaskStatus
 from codeconvoy.schemas.job.step import MAX_OVERTAKEN
 from codeconvoy.schemas.job.test_paths import test_path_for
 from codeconvoy.schemas.job.waits import due_facts
-from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobStatus, TaskDispatched
+from codeconvoy.schemas.job_facts import DeadlinePassed, JobFact, JobStatus, JobSubmitted, TaskDispatched
 from codeconvoy.schemas.job_spec import HumanSpec, Pipeline, StrategyOverride, TaskKind, TaskSpec
 from codeconvoy.schemas.proposals import Judged, MergeTry, Unmerged, Void
 from codeconvoy.schemas.results import Worked

@@ -118,8 +118,10 @@ def _with_worktrees(case: Case) -> str:
 
 
 def _with_convoy(user: User, case: Case) -> str:
-    prepare = ("--prepare", case.prepare) if case.prepare else ()
-    user.run(case.repo, "run", "--agent", "agent", "--workspace", case.repo.name, *prepare, *case.goals)
+    if case.prepare:
+        settings = f'prepare = "{case.prepare}"\nprepare_inputs = ["/.gitignore"]\n'
+        (case.repo / "convoy.toml").write_text(settings)
+    user.run(case.repo, "run", "--agent", "agent", "--workspace", case.repo.name, *case.goals)
     return f"convoy/{case.repo.name}"
 
 

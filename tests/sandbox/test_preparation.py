@@ -40,13 +40,15 @@ def stored(project):
     return os.listdir(project.root / "prepared")
 
 
-def test_a_command_runs_once_for_what_it_has_read(project):
+def test_a_command_runs_once_for_the_same_inputs(project):
     async def twice(tree):
-        return await asyncio.gather(*(project.preparations.get(COMMAND, tree) for _ in range(2)))
+        return await asyncio.gather(
+            *(project.preparations.get(COMMAND, tree, inputs=["*.lock"]) for _ in range(2))
+        )
 
     first, second = asyncio.run(twice(project.tree()))
     project.world.edit({"src/a.py": b"other\n"})
-    assert first == second == project.prepare(COMMAND)
+    assert first == second == asyncio.run(twice(project.tree()))[0]
     project.world.edit({"uv.lock": b"2\n"})
     assert project.check("cat deps/bin/uv.lock", COMMAND) == "2"
 
@@ -75,23 +77,32 @@ def test_a_check_sees_all_that_the_command_has_done_to_the_checkout(project):
 
 
 def test_a_new_run_begins_with_the_caches_of_the_base_and_of_no_other_agent(project, any_size):
-    command = "mkdir -p ~/.cache; echo x > ~/.cache/$(cat uv.lock)"
+    command = "mkdir -p ~/.cargo/git; echo x > ~/.cargo/git/$(cat uv.lock)"
     base = project.tree()
-    assert project.check("ls ~/.cache", command) == "1"
+    assert project.check("ls ~/.cargo/git", command) == "1"
     for version in "23":
         edited = base.with_file("uv.lock", version.encode())
-        assert project.check("ls ~/.cache", command, edited).split() == ["1", version]
-    assert project.check("ls ~/.cache", command) == "1"
-    assert {path.stat().st_nlink for path in project.root.glob("prepared/**/.cache/1")} == {3}
+        assert project.check("ls ~/.cargo/git", command, edited).split() == ["1", version]
+    assert project.check("ls ~/.cargo/git", command) == "1"
+    assert {path.stat().st_nlink for path in project.root.glob("prepared/**/.cargo/git/1")} == {3}
 
 
-def test_a_new_run_finds_nothing_installed(project, any_size):
+def test_a_new_run_finds_downloads_and_nothing_installed_or_built(project, any_size):
     plant(project.home, {"kept": ""})
-    command = f"""set -e; cat uv.lock; cd; mkdir -p .cache/pypoetry go/pkg; ln -sT {project.home} .cargo
-        mkdir tools go/bin .cache/pypoetry/virtualenvs; echo ran | tee -a go/pkg/log tools/log"""
+    downloads = [".cache/pip/http-v2", ".m2/repository/org/theirs/1", "go/pkg/mod"]
+    built = [
+        ".cache/pip/wheels",
+        ".cache/go-build",
+        ".cache/uv/sdists-v9",
+        ".m2/repository/org/ours/1",
+        "go/bin",
+    ]
+    command = f"""set -e; cd; find . -name made | LC_ALL=C sort > found; ln -sT {project.home} .cargo
+        for folder in {" ".join(downloads + built)}; do mkdir -p $folder; touch $folder/made; done
+        touch .m2/repository/org/ours/maven-metadata-local.xml"""
     project.prepare(command)
     project.world.edit({"uv.lock": b"2\n"})
-    assert project.check("wc -l < ~/go/pkg/log; wc -l < ~/tools/log", command) == "2\n1"
+    assert project.check("cat ~/found", command).split() == [f"./{folder}/made" for folder in downloads]
     assert os.listdir(project.home) == ["kept"]
 
 

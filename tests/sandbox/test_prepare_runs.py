@@ -9,146 +9,93 @@ import pytest
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.isolation.checkouts import preparation
+from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
+from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
+from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
+from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands
 from tests.support.preparing import Project, plant
 
-FILES = {
-    "pyproject.toml": b"[project]\n",
-    "README.md": b"# Shop\n",
-    "shop/__init__.py": b'__version__ = "1"\n',
-    "shop/cart.py": b"one\n",
-    "shop/prompt.md": b"one\n",
-    "tests/test_cart.py": b"one\n",
-}
-EDITABLE = "install-editable"
-COPY = f"{EDITABLE}; cp -r shop .venv"
-TOOLS = {
-    # It accesses what pip does with setuptools-scm.
-    EDITABLE: "#!/bin/sh\nmkdir .venv; cat *.toml *.md shop/__init__.py; find .; git describe --always\n",
-    "index-shop": "#!/bin/sh\nmkdir -p ~/.cache; cat shop/*.py shop/*.md | wc > ~/.cache/index\n",
-    "pip": "#!/bin/sh\nmkdir .venv; cat *.toml shop/*.py\n",  # its setup.py imports the whole package
-    "npm": "#!/bin/sh\nmkdir node_modules; cat package.json\n",
-    "uv": "#!/bin/sh\nmkdir .venv; cat *.toml setup.py extra.txt; true\n",
-    "pdm": "#!/bin/sh\nmkdir .venv; cat *.toml\n",
-    "poetry": "#!/bin/sh\ncat *.toml; cp -rs $PWD/shop build\n",  # as setuptools' strict editable mode
-    "virtualenv": "#!/bin/sh\nmkdir .venv; ls\n",  # `python -m` lists its working directory
-    "mvn": "#!/bin/sh\nmkdir target; cat pom.xml src/*/*/* > target/classes\n",
-}
+FILES = {"package.json": b"{}", "README.md": b"# Shop\n", "web/a.js": b"one\n", "web/deps.txt": b"one\n"}
+NPM = "#!/bin/sh\nmkdir node_modules; date +%N > node_modules/made\n"
 
 
-def reasons(project, command, edits=None):
-    """Return the reasons that are reported for runs on the files with some edits."""
-    tree, found = project.tree(), []
-    for path, content in (edits or {}).items():
+def edited(project, edits):
+    tree = project.tree()
+    for path, content in edits.items():
         tree = tree.changed({path: None}) if content is None else tree.with_file(path, content)
+    return tree
+
+
+def reasons(project, command, edits=None, **options):
+    """Return the reasons that are reported for runs on the files with some edits."""
+    tree, found = edited(project, edits or {}), []
 
     async def report(reason):
         found.append(reason)
 
-    asyncio.run(project.preparations.get(command, tree, log=CommandLog(on_prepare=report)))
+    result = asyncio.run(
+        project.preparations.get(command, tree, log=CommandLog(on_prepare=report), **options)
+    )
+    assert result.is_reused == (not found)
     return found
-
-
-def project_with_tools(root, files):
-    project = Project(root, files)
-    plant(root / "bin", TOOLS)
-    project.use(root / "bin")
-    return project
 
 
 @pytest.fixture
 def project(tmp_path):
-    return project_with_tools(tmp_path, FILES)
+    project = Project(tmp_path, FILES)
+    plant(tmp_path / "bin", {"npm": NPM})
+    project.use(tmp_path / "bin")
+    return project
 
 
-def test_ordinary_edits_cause_no_new_install(project):
-    assert reasons(project, EDITABLE) == ["this worker has no result of it for these tools"]
-    project.world.edit({"shop/new.py": b"new\n", "shop/cart.py": None, "tests/data/orders.json": b"[]"})
-    edits = {
-        "README.md": b"# Store\n",
-        "shop/__init__.py": b'__version__ = "1"\nimport os\n',
-        "NOTES.md": b"x",
-    }
-    assert reasons(project, EDITABLE, edits) == []
+def test_a_known_command_depends_on_manifests_and_lock_files(project):
+    assert reasons(project, "npm ci") == ["this worker has no result of it for these tools"]
+    project.world.edit({"web/new.js": b"new\n", "web/a.js": None})
+    assert reasons(project, "npm ci", {"README.md": b"# Store\n"}) == []
+    for path, content in {"package.json": None, "web/package-lock.json": b"{}"}.items():
+        assert reasons(project, "npm ci", {path: content}) == [f"it depends on {path!r}, which changed"]
 
 
-def test_an_installer_that_imports_the_whole_package_is_not_run_again(project):
-    command = "cd . && PIP_QUIET=1 pip install -e '.[test]'"
-    project.prepare(command)
-    assert reasons(project, command, {"shop/cart.py": b"two\n"}) == []
+@pytest.mark.parametrize("edits", [{"README.md": b"x"}, {"README.md": None}, {"empty": b""}])
+def test_any_other_command_depends_on_all_files(project, edits):
+    project.prepare("npm ci && true")
+    assert reasons(project, "npm ci && true") == []
+    assert reasons(project, "npm ci && true", edits) == [f"it depends on {min(edits)!r}, which changed"]
 
 
-@pytest.mark.parametrize(
-    ("command", "path", "content"),
-    [
-        (EDITABLE, "pyproject.toml", b"[project]\ndependencies = ['a']\n"),
-        (EDITABLE, "uv.lock", b"new\n"),
-        (EDITABLE, "README.md", None),
-        (EDITABLE, "shop/__init__.py", b'__version__ = "2"\n'),
-        (EDITABLE, "billing/__init__.py", b""),
-        (f"{EDITABLE}; python3 -m shop.cart; true", "shop/cart.py", b"two\n"),
-        (COPY, "shop/cart.py", b"two\n"),
-        (COPY, "shop/new.py", b"new\n"),
-        (COPY, "shop/prompt.md", b"two\n"),
-        (f"{EDITABLE} && index-shop", "shop/cart.py", b"two\n"),
-        (f"{EDITABLE} && index-shop", "shop/prompt.md", b"two\n"),
-        (f"{EDITABLE}; cp README.md .venv", "README.md", b"# Store\n"),
-        (f"{EDITABLE}; git archive HEAD > .venv/all.tar", "shop/cart.py", b"two\n"),
-        ("cat pyproject.toml; ls shop > modules", "shop/deep/new.py", b"new\n"),
-        ("cat pyproject.toml; test -e tests/extra.py; true", "tests/extra.py", b"new\n"),
-    ],
-)
-def test_it_runs_again_for_what_its_result_depends_on_and_names_that(project, command, path, content):
-    project.prepare(command)
-    (reason,) = reasons(project, command, {path: content})
-    assert repr(path) in reason
+def test_declared_inputs_replace_the_default_and_count_from_the_directory(project):
+    options = {"directory": "web", "inputs": ("*.txt", "../README.md")}
+    assert reasons(project, "npm ci", **options)
+    assert reasons(project, "npm ci", {"package.json": None, "top.txt": b"x"}, **options) == []
+    for path in ("web/deps.txt", "web/deep/new.txt", "README.md"):
+        assert reasons(project, "npm ci", {path: b"x"}, **options), path
 
 
-DATA = {"notes.txt": b"x", "config/prices.json": b"{}", "compose.yaml": b"x", "scripts/release.sh": b"x"}
-PACKAGE = {"package.json": b'{"scripts": {"test": "tape"}, "dependencies": {}}'}
+def test_a_fresh_run_always_runs_and_replaces_the_earlier_result(project):
+    first = project.check("cat node_modules/made", "npm ci")
+    assert reasons(project, "npm ci", fresh=True)
+    second = project.check("cat node_modules/made", "npm ci")
+    for batch in (b"1", b"2", b"3"):
+        assert reasons(project, "npm ci", {"web/a.js": batch}, fresh=True)
+    assert project.check("cat node_modules/made", "npm ci") == second != first
+    assert len(os.listdir(project.root / "prepared")) == 2
 
 
-@pytest.mark.parametrize(
-    "command", ["npm ci", "pip install -e .", "uv sync && CI=1 npm i", "virtualenv .venv"]
-)
-def test_new_data_causes_no_new_install(tmp_path, command):
-    project = project_with_tools(tmp_path, FILES | PACKAGE)
-    project.prepare(command)
-    assert reasons(project, command, DATA) == []
-    for path in ("npm-shrinkwrap.json", "pnpm-workspace.yaml", "requirements.txt", ".yarnrc.yml", "uv.toml"):
-        assert reasons(project, command, {path: b"x"}), path
+def test_a_result_made_on_edits_reaches_only_trees_with_these_edits(project):
+    mine = {"package.json": b"[]", "web/a.js": b"mine\n"}
+    assert reasons(project, "npm ci", mine)
+    assert reasons(project, "npm ci", mine | {"README.md": b"more"}) == []
+    assert reasons(project, "npm ci", {"package.json": b"[]"})
+    project.world.edit({"package.json": b"[]"})
+    assert reasons(project, "npm ci") == []
 
 
-@pytest.mark.parametrize(
-    ("command", "files"),
-    [
-        ("npm ci", {"package.json": b'{"scripts": {"postinstall": "test ! -e extra.txt || make"}}'}),
-        ("npm ci && { test ! -e extra.t'x't; true; }", PACKAGE),
-        ("npm ci $(ls | grep tra)", PACKAGE),
-        ("npm ci --userconfig extra.txt", PACKAGE),
-        ("uv sync", {"setup.py": b"import os\n"}),
-        ("uv sync", {"extra.txt": b""}),
-        ("npm ci & ls -R", PACKAGE),
-        ("npm ci", {"package.json": b'{"scripts": {"postdependencies": "ls"}}'}),
-        ("npm ci", {"package.json": b'{"scripts": {"pnpm:devPreinstall": "ls"}}'}),
-        ("npm ci", {"package.json": b'{"bin": {"shop": "./extra.txt"}}'}),
-        ("pdm install", {"pyproject.toml": b'[tool.pdm.scripts]\npost_install = "ls"\n'}),
-        ("pdm install", {"pyproject.toml": b"[tool.hatch.build.hooks.protobuf]\n"}),
-        ("pdm install", {"pyproject.toml": b'dependencies = {file = ["extra.txt"]}\n'}),
-    ],
-)
-def test_new_data_counts_if_more_than_an_installer_may_have_looked_for_it(tmp_path, command, files):
-    project = project_with_tools(tmp_path, FILES | files)
-    project.prepare(command)
-    (reason,) = reasons(project, command, {"extra.txt": b"x"})
-    assert "'extra.txt'" in reason
-
-
-@pytest.mark.parametrize("path", ["shop/new.py", "shop/prices.json"])
-def test_new_files_count_if_an_installer_has_left_more_than_packages(project, path):
-    project.prepare("poetry install")
-    (reason,) = reasons(project, "poetry install", {path: b"x"})
-    assert repr(path) in reason
+def test_a_result_made_on_landed_changes_does_not_reach_the_base_commit(project):
+    base = project.tree()
+    project.world.edit({"web/a.js": b"landed\n"})
+    project.prepare("npm ci")
+    assert not asyncio.run(project.preparations.get("npm ci", base)).is_reused
 
 
 def test_a_result_is_not_copied_by_a_program_of_the_checkout(project, monkeypatch):
@@ -159,30 +106,9 @@ def test_a_result_is_not_copied_by_a_program_of_the_checkout(project, monkeypatc
 
 def test_folders_that_only_a_result_has_are_writable(tmp_path):
     project, command = Project(tmp_path, FILES | {"a/b/c/old.py": b"x"}), "touch a/made a/b/c/made"
-    project.prepare(command)
     tree = project.tree().changed({"a/b/c/old.py": None})
-    assert project.check("touch a/b/new; ls a/b", command, tree).split() == ["c", "new"]
-
-
-def test_a_new_file_counts_only_in_a_folder_that_a_build_has_looked_at(project):
-    command = "cat shop/* > built"
-    project.prepare(command)
-    assert reasons(project, command, {"tests/test_new.py": b"new\n", "top.py": b"new\n"}) == []
-    assert reasons(project, command, {"shop/new.py": b"new\n"})
-
-
-def test_a_build_that_only_downloads_is_reused_without_its_classes(tmp_path):
-    project = project_with_tools(tmp_path, {"pom.xml": b"1\n", "src/main/java/A.java": b"one\n"})
-    command = "mvn -B test -Dmaven.test.failure.ignore"
-    assert project.check("ls", command).split() == ["pom.xml", "src"]
-    assert reasons(project, command, {"src/main/java/A.java": b"two\n", "src/main/java/B.java": b"b\n"}) == []
-    assert reasons(project, command, {"src/test/java/ATest.java": b"first\n"})
-
-
-def test_a_result_for_which_an_agents_code_has_run_reaches_no_other_agent(tmp_path):
-    project = project_with_tools(tmp_path, {"pom.xml": b"1\n", "src/main/java/A.java": b"one\n"})
-    assert reasons(project, "mvn test", {"src/main/java/A.java": b"mine\n"})
-    assert reasons(project, "mvn test")
+    project.check("true", command, inputs=("package.json",))
+    assert project.check("touch a/b/new; ls a/b", command, tree, ("package.json",)).split() == ["c", "new"]
 
 
 @pytest.fixture
@@ -216,6 +142,18 @@ def test_a_failed_download_is_retried_on_a_fresh_checkout(project, mirror):
 def test_retries_end_and_a_missing_package_gets_none(project, mirror, answers):
     statuses, command = mirror
     statuses += [*answers, 200]
-    with pytest.raises(AgentError, match=f"HTTP Error {answers[-1]}"):
+    with pytest.raises(AgentError, match=f"HTTP Error {answers[-1]}") as raised:
         project.prepare(command)
     assert statuses == [200]
+    assert isinstance(raised.value, DownloadFailed) == (answers != [404])
+
+
+def test_the_preflight_names_the_network_and_the_retries(project, mirror):
+    statuses, command = mirror
+    statuses += [503] * 3
+    commands = SnapshotCommands(project.preparations, CheckSetup(prepare=command))
+    result = asyncio.run(run_preflight(commands, project.tree()))
+    assert not result.executed
+    assert "HTTP Error 503" in result.reason
+    assert "network" in result.remedy
+    assert "retried 2 times" in result.remedy

@@ -125,3 +125,14 @@ def test_init_sets_up_a_report_only_if_the_check_writes_it(convoy, web, script, 
     assert {"check_report" in written, "recheck" in written, "junit" in written["check"]} == {has_report}, (
         done
     )
+
+
+def test_init_writes_the_inputs_of_a_known_command_and_keeps_the_users_own(convoy, web):
+    def written(prepare):
+        convoy("init", "--force", "--no-preflight", "--prepare", prepare, "--check", "true").good()
+        return tomllib.loads((web / "convoy.toml").read_text()).get("prepare_inputs")
+
+    assert "../**/go.sum" in written("go mod download")
+    assert written("make deps") is None
+    (web / "convoy.toml").write_text('prepare = "make deps"\nprepare_inputs = ["Makefile"]')
+    assert written("make deps") == ["Makefile"]

@@ -96,9 +96,9 @@ class Project:
 
         return asyncio.run(run())
 
-    def check(self, command: str, prepare: str = "", tree=None) -> str:
+    def check(self, command: str, prepare: str = "", tree=None, inputs=()) -> str:
         """Return the output of a command that must succeed."""
-        commands = SnapshotCommands(self.preparations, CheckSetup(prepare=prepare))
+        commands = SnapshotCommands(self.preparations, CheckSetup(prepare=prepare, prepare_inputs=inputs))
         outcome = asyncio.run(commands.run(command, tree or self.tree(), 200))
         assert outcome.exit_code == 0, output_of(outcome)
         return output_of(outcome)

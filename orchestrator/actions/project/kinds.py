@@ -61,7 +61,9 @@ def _maven(files: ProjectFiles) -> ProjectKind | None:
     maven = "./mvnw" if files.has("mvnw") else "mvn"
     check = f"{maven} -B --offline test"
     # dependency:go-offline misses the provider that Surefire downloads only when it runs tests.
-    return ProjectKind("Maven", f"{maven} -B test -Dmaven.test.failure.ignore", check, report_maven(check))
+    # Cleaning leaves only downloads, so that the result can be reused with other sources.
+    prepare = f"{maven} -B test -Dmaven.test.failure.ignore && {maven} -B clean"
+    return ProjectKind("Maven", prepare, check, report_maven(check))
 
 
 def _gradle(files: ProjectFiles) -> ProjectKind | None:
@@ -71,5 +73,5 @@ def _gradle(files: ProjectFiles) -> ProjectKind | None:
     # The build cache holds the results of the tests that `prepare` has run, whatever other files they read.
     check = f"{gradle} --offline --no-build-cache test"
     # Gradle downloads the tests' runtime only when it runs them. The second command lets them fail.
-    prepare = f"{gradle} test --continue || {gradle} testClasses"
+    prepare = f"{gradle} test --continue || {gradle} testClasses && {gradle} clean && rm -rf .gradle"
     return ProjectKind("Gradle", prepare, check, report_gradle(check))

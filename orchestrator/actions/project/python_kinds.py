@@ -83,6 +83,8 @@ def _tox_settings(files: ProjectFiles) -> Mapping[str, object]:
 
 def _uv(files: ProjectFiles) -> ProjectKind:
     argv = ["uv", "sync"]
+    if files.table(_PYPROJECT, "tool", "uv", "workspace"):  # the root need not depend on its members
+        argv.append("--all-packages")
     if group := _for_tests(files.table(_PYPROJECT, "dependency-groups")):
         argv += [] if group == "dev" else ["--group", group]
     if extra := _extra(files):

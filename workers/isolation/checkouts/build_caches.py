@@ -161,7 +161,7 @@ class WarmStart:
             # A tracked folder with shared content could not be renamed by `git mv`.
             tops = {path.partition("/")[0] for path in paths if part == CHECKOUT}
             is_shared = size >= SHARED_FROM_BYTES and not any(map(tree.files.has_folder, tops))
-            manifest = Manifest(None, (), size, self._build(tool, command, was_killed))
+            manifest = Manifest("", (), size, self._build(tool, command, was_killed))
             self.cache.add(
                 digest(self.key, tool.name), manifest, partial(_copy, root, part, paths, is_shared)
             )
@@ -176,7 +176,7 @@ class WarmStart:
             differing=differing,
             workspace=tree.repositories.workspace if has_landed_work else "",
             command=command,
-            prepared=self.prepared.directory.name if self.prepared else "",
+            prepared=self.prepared.manifest.inputs if self.prepared else "",
             has_generated_files=_has_generated_files(self.prepared),
             is_partial=was_killed,
             begun_ns=older.build.begun_ns if older else now,
@@ -197,7 +197,7 @@ def _compare(tree: SnapshotTree, prepared: Prepared | None, build: Build) -> Sou
         paths=frozenset(paths),
         deleted=frozenset(deleted),
         has_symlink=any(path in files and files[path].mode is Mode.SYMLINK for path in paths),
-        is_prepared_alike=build.prepared == (prepared.directory.name if prepared else ""),
+        is_prepared_alike=build.prepared == (prepared.manifest.inputs if prepared else ""),
         has_generated_files=build.has_generated_files or _has_generated_files(prepared),
     )
 

@@ -9,11 +9,14 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
-from codeconvoy.workers.isolation.checkouts.file_roles import is_document
-
 GO_CACHE = ".cache/go-build"
 GO_TEST_EXPIRY = f"{GO_CACHE}/testexpire.txt"
 """Holds a time in nanoseconds, and Go ignores older test results. `go clean -testcache` writes it."""
+_DOCUMENT = re.compile(
+    r".*\.(?:md|markdown|rst|adoc)"
+    r"|(?:readme|changes|changelog|history|news|licen[cs]e|copying|notice|authors)(?:-\w+)?(?:\.txt)?",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,14 +29,14 @@ class SourceChanges:
     has_symlink: bool
     """One of them is a symlink, whose time tools take from its target."""
     is_prepared_alike: bool
-    """Both sources have the same result of `prepare`, or none."""
+    """Both sources have the same inputs of `prepare`, or there is no `prepare`."""
     has_generated_files: bool
     """Either result of `prepare` has more in the checkout than a lock file."""
 
     @property
     def code(self) -> list[str]:
         """The paths that are no documents."""
-        return [path for path in self.paths if not is_document(path)]
+        return [path for path in self.paths if not _DOCUMENT.fullmatch(posixpath.basename(path))]
 
 
 def _always(difference: SourceChanges) -> bool:

@@ -2,6 +2,8 @@
 
 import re
 
+from codeconvoy.schemas.errors import AgentError
+
 RETRY_SECONDS = (2.0, 8.0)
 """The pause before each further attempt."""
 _TRANSIENT = re.compile(
@@ -12,10 +14,24 @@ _TRANSIENT = re.compile(
     r"|temporary failure in name resolution|spurious network error|transfer closed|premature end of"
     r"|(?:HTTP\S*|status|code|error|response|got)\W{1,4}(?:408|429|50[0234])\b"
     r"|bad gateway|service (?:temporarily )?unavailable|gateway time-?out|too many requests"
+    r"|could not resolve host|name or service not known|ENOTFOUND|network is unreachable|no route to host"
+    r"|too many (?:429|50[0234]) error responses"
     r"|500 internal server error|codeconvoy: can't connect to",
     re.IGNORECASE,
 )
 _PERMANENT = re.compile(r"certificate verify failed|is not a public web server", re.IGNORECASE)
+
+
+class DownloadFailed(AgentError):
+    """A `prepare` has failed because of the network, in every attempt. No edit is to blame."""
+
+    def __init__(self, failure: str, cause: str) -> None:
+        self.remedy = (
+            f"The network or a package index failed ({cause}), and `prepare` was retried "
+            f"{len(RETRY_SECONDS)} times. Check the connection and the mirror settings, then try again"
+        )
+        super().__init__(f"{failure}\n{self.remedy}")
+        self.failure, self.cause = failure, cause
 
 
 def transient_failure(output: str) -> str:

@@ -21,7 +21,7 @@ import msgspec
 import pygit2
 
 from codeconvoy.schemas import decoding
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import Inputs, digest, history_of
+from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest, history_of
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.junit import JunitReport
@@ -53,8 +53,6 @@ class Pass(msgspec.Struct, frozen=True, kw_only=True):
     output: bytes
     tests_passed: int
     junit: JunitReport | None
-    inputs: Inputs | None
-    """None: its reads are unknown."""
 
 
 @dataclass(frozen=True)
@@ -70,11 +68,6 @@ class CommandPasses:
     def on_same_tree(self) -> Pass | None:
         """Return the pass on exactly these files, with the same history and result of `prepare`."""
         return _read(self._path)
-
-    def with_same_inputs(self) -> Pass | None:
-        """Return a pass that has read nothing in which its tree differs from this one."""
-        found = self._latest(f"{self._prefix}.*")
-        return next((one for one in found if one.inputs and one.inputs.is_valid_for(self.tree)), None)
 
     def latest(self) -> Pass | None:
         """Return the command's latest pass on any tree."""
@@ -94,7 +87,7 @@ class CommandPasses:
 
     def note_failure(self) -> None:
         """Forget all passes of the command if one of them would have replaced the run that has failed."""
-        if self.on_same_tree() or self.with_same_inputs():
+        if self.on_same_tree():
             for path in self.directory.glob(f"{self.key}.*"):
                 path.unlink(missing_ok=True)
 

@@ -1,9 +1,10 @@
-"""Runs a job's `prepare` command, and reuses its result while all that it depends on is unchanged."""
+"""Runs a job's `prepare` command, and reuses its result while its tools and inputs are unchanged."""
 
 import asyncio
+import json
 import os
 import weakref
-from collections.abc import Callable
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -11,17 +12,26 @@ from pathlib import Path
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.isolation.checkouts.build_caches import WarmStart
-from codeconvoy.workers.isolation.checkouts.download_failures import RETRY_SECONDS, transient_failure
-from codeconvoy.workers.isolation.checkouts.file_roles import is_manifest
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import Inputs, digest
-from codeconvoy.workers.isolation.checkouts.prepare_observation import Observation
-from codeconvoy.workers.isolation.checkouts.prepare_rules import (
-    find_inputs,
-    inspect_output,
-    only_downloads,
-    with_older,
+from codeconvoy.workers.isolation.checkouts.download_failures import (
+    RETRY_SECONDS,
+    DownloadFailed,
+    transient_failure,
 )
-from codeconvoy.workers.isolation.checkouts.prepared import OUTPUT, Manifest, Prepared, measure, store_files
+from codeconvoy.workers.isolation.checkouts.prepare_inputs import (
+    digest,
+    name_differences,
+    select_inputs,
+    versions,
+)
+from codeconvoy.workers.isolation.checkouts.prepare_writes import WriteFinder
+from codeconvoy.workers.isolation.checkouts.prepared import (
+    INPUTS,
+    OUTPUT,
+    Manifest,
+    Prepared,
+    measure,
+    store_files,
+)
 from codeconvoy.workers.isolation.checkouts.prepared_cache import PreparedCache
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
@@ -34,14 +44,8 @@ from codeconvoy.workers.isolation.sandbox.sandbox import Sandbox, open_sandbox
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
 _FIRST_RUN = "this worker has no result of it for these tools"
-
-
-class _DownloadError(AgentError):
-    """A command has failed in a way that may not recur."""
-
-    def __init__(self, reason: str, cause: str) -> None:
-        super().__init__(reason)
-        self.cause = cause
+_FRESH_RUN = "a run from scratch reuses only downloads"
+_OTHER_EDITS = "its earlier result was made on other changes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +56,21 @@ class _Run:
     tree: SnapshotTree
     directory: str
     key: str
+    inputs: dict[str, str]
+    """The result of `select_inputs`."""
     log: CommandLog
+
+    @property
+    def workspace(self) -> str:
+        """The workspace whose changes the command runs on; empty if it runs on a base commit."""
+        return self.tree.repositories.workspace if self.tree.committed.changes else ""
+
+    def may_use(self, result: Manifest) -> bool:
+        """Return whether the tree has all work of agents that a result was made on.
+
+        An install script may run any file, so one agent's rejected edit could otherwise affect the others.
+        """
+        return result.workspace in ("", self.workspace) and versions(self.tree, result.edits) == result.edits
 
 
 class Preparations:
@@ -70,7 +88,14 @@ class Preparations:
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     async def get(
-        self, command: str, tree: SnapshotTree, *, directory: str = "", log: CommandLog | None = None
+        self,
+        command: str,
+        tree: SnapshotTree,
+        *,
+        directory: str = "",
+        log: CommandLog | None = None,
+        inputs: Sequence[str] = (),
+        fresh: bool = False,
     ) -> Prepared:
         """Return what a command makes of a snapshot.
 
@@ -79,20 +104,30 @@ class Preparations:
             tree: the snapshot.
             directory: the folder that the command starts in.
             log: receives the whole output, also that of a reused run.
+            inputs: the job's `prepare_inputs`.
+            fresh: run the command even if there is a result.
 
         Raises:
+            DownloadFailed: the command has failed because of the network, and retries have not helped.
             AgentError: the command has failed, with the end of its output.
             Unavailable: there is no sandbox here.
         """
         log = log or CommandLog()
         key = self.key(command, tree, directory)
+        selected = await asyncio.to_thread(select_inputs, command, inputs, directory, tree)
+        run = _Run(command, tree, directory, key, selected, log)
         # Agents that start together wait for one run. Checks of different edits don't wait for each other.
         async with self._locks.setdefault(key + await asyncio.to_thread(tree.commit), asyncio.Lock()):
-            found = await asyncio.to_thread(self._find, key, lambda inputs: inputs.is_valid_for(tree))
+            found = None if fresh else await asyncio.to_thread(self._find, run)
             if found is None:
-                return await self._make_with_retries(_Run(command, tree, directory, key, log))
+                await log.announce_prepare(
+                    _FRESH_RUN if fresh else await asyncio.to_thread(self._explain, run)
+                )
+                made = await self._make_with_retries(run)
+                await asyncio.to_thread(self._cache.remove, key, partial(_is_replaced_by, made.manifest))
+                return made
         log.write(await asyncio.to_thread((found.directory / OUTPUT).read_bytes))
-        log.note("[reused: nothing that it depends on has changed]")
+        log.note("[reused: none of its inputs has changed]")
         return found
 
     async def warm_start(
@@ -111,27 +146,24 @@ class Preparations:
             self.policy.unsandboxed,
         )
 
-    def _find(self, key: str, accept: Callable[[Inputs], bool]) -> Prepared | None:
-        return self._cache.find(key, lambda one: one.inputs is not None and accept(one.inputs))
+    def _find(self, run: _Run) -> Prepared | None:
+        inputs = digest(run.inputs)
+        return self._cache.find(run.key, lambda result: result.inputs == inputs and run.may_use(result))
 
-    def _find_older(self, run: _Run) -> tuple[Prepared | None, str]:
-        """Return the result whose caches a run may begin with, and why no result can be reused."""
-        tree = run.tree
-        # Only a run that has read nothing but the base's files, or this snapshot's, may pass on its caches:
-        # otherwise one agent's rejected install script would affect the others.
-        base = {**tree.files, **tree.repositories.store.files}
-        older = self._find(run.key, lambda one: not one.differing(tree.files) or not one.differing(base))
-        nearest = older or self._find(run.key, lambda one: True)
-        inputs = nearest.manifest.inputs if nearest else None
-        return older, (inputs.why_invalid(tree) if inputs else "") or _FIRST_RUN
+    def _explain(self, run: _Run) -> str:
+        """Return why no result can be reused."""
+        latest = self._cache.find(run.key, run.may_use) or self._cache.find(run.key, lambda result: True)
+        if latest is None:
+            return _FIRST_RUN
+        paths = name_differences(json.loads((latest.directory / INPUTS).read_text()), run.inputs)
+        return f"it depends on {paths}, which changed" if paths else _OTHER_EDITS
 
     async def _make_with_retries(self, run: _Run) -> Prepared:
-        older, reason = await asyncio.to_thread(self._find_older, run)
-        await run.log.announce_prepare(reason)
+        older = await asyncio.to_thread(self._cache.find, run.key, run.may_use)
         for attempt, seconds in enumerate(RETRY_SECONDS, 2):
             try:
                 return await self._make(replace(run, log=CommandLog(run.log.write)), older)
-            except _DownloadError as error:
+            except DownloadFailed as error:
                 attempts = f"attempt {attempt} of {len(RETRY_SECONDS) + 1}"
                 await run.log.announce_prepare(
                     f"a download failed ({error.cause}); {attempts} in {seconds:.0f} s"
@@ -140,21 +172,18 @@ class Preparations:
         return await self._make(replace(run, log=CommandLog(run.log.write)), older)
 
     async def _make(self, run: _Run, older: Prepared | None) -> Prepared:
-        """Run the command on a fresh checkout, with the caches of an earlier run."""
+        """Run the command on a fresh checkout, with the downloads of an earlier run."""
         tree = run.tree
         limits = replace(FOR_PREPARE, disk_bytes=FOR_PREPARE.disk_bytes + tree.size)
         async with await open_sandbox(limits, self.policy.for_project(tree.clone)) as sandbox:
             await sandbox.in_thread(partial(tree.write, is_aged=False), sandbox.checkout)
-            if older is not None and older.manifest.inputs is not None:
-                await older.install_caches(sandbox)
-                # For tools like make, edited files must be newer than what was built from them.
-                for path in tree.files.keys() & older.manifest.inputs.differing(tree.files):
-                    os.utime(sandbox.checkout / path, follow_symlinks=False)
-            observation = await sandbox.in_thread(Observation, sandbox.checkout, tree)
+            if older is not None:
+                await older.install_downloads(sandbox)
+            finder = await sandbox.in_thread(WriteFinder, sandbox.checkout, tree)
             await self._execute(run, sandbox)
             await sandbox.in_thread(sandbox.remove_shared_files)
             try:
-                return await sandbox.in_thread(self._store, run, sandbox.root, observation, older)
+                return await sandbox.in_thread(self._store, run, sandbox.root, finder, older)
             except OSError as error:
                 raise AgentError(
                     f"the result of {run.command!r} can't be stored: {error.strerror}"
@@ -180,12 +209,10 @@ class Preparations:
             output = "\n".join((tail.decode(errors="replace").strip(), *notes))
             reason = f"{run.command!r} has ended with status {status}: {last_lines(output, _EXCERPT_CHARS)}"
             cause = "" if session.timed_out else transient_failure(output)
-            raise _DownloadError(reason, cause) if cause else AgentError(reason)
+            raise DownloadFailed(reason, cause) if cause else AgentError(reason)
 
-    def _store(self, run: _Run, root: Path, observation: Observation, older: Prepared | None) -> Prepared:
-        accesses = with_older(observation.finish(), older.manifest.inputs if older else None, run.tree)
-        inputs = find_inputs(run.command, run.tree, accesses, inspect_output(root, run.tree, accesses))
-        changed, written = ((), ()) if only_downloads(run.command) else (accesses.changed, accesses.written)
+    def _store(self, run: _Run, root: Path, finder: WriteFinder, older: Prepared | None) -> Prepared:
+        changed, written = finder.finish()
         paths = [
             *(f"{CHECKOUT}/{path}" for path in written),
             *(f"{HOME}/{name}" for name in os.listdir(root / HOME)),
@@ -198,8 +225,21 @@ class Preparations:
             )
 
         def write(directory: Path) -> None:
-            store_files(root, sizes, directory, older, observation.begun_ns)
+            store_files(root, sizes, directory, older, finder.begun_ns)
             (directory / OUTPUT).write_bytes(run.log.content())
+            (directory / INPUTS).write_text(json.dumps(run.inputs))
 
-        manifest = Manifest(inputs, changed, size, has_generated_files=not all(map(is_manifest, written)))
+        manifest = Manifest(
+            digest(run.inputs),
+            changed,
+            size,
+            has_generated_files=any(os.path.basename(path) != "Cargo.lock" for path in written),
+            workspace=run.workspace,
+            edits=versions(run.tree, run.tree.edited),
+        )
         return self._cache.add(run.key, manifest, write)
+
+
+def _is_replaced_by(new: Manifest, old: Manifest) -> bool:
+    """Return whether a result is superseded. One that more trees may use than the new one is not."""
+    return (old.inputs, old.workspace, bool(old.edits)) == (new.inputs, new.workspace, bool(new.edits))

@@ -1,4 +1,4 @@
-"""The result of a job's `prepare` command: what it has read and written, and how that gets into a sandbox."""
+"""The result of a job's `prepare` command: what it has written, and how that gets into a sandbox."""
 
 import contextlib
 import os
@@ -6,16 +6,15 @@ import shutil
 import stat
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.workers.isolation.checkouts.download_caches import keep_only_caches
+from codeconvoy.workers.isolation.checkouts.download_caches import keep_only_downloads
 from codeconvoy.workers.isolation.checkouts.file_table import FileTable
-from codeconvoy.workers.isolation.checkouts.prepare_inputs import Inputs
 from codeconvoy.workers.isolation.sandbox.directory import Directory, give
 from codeconvoy.workers.isolation.sandbox.launcher.plan import CHECKOUT, HOME
 from codeconvoy.workers.isolation.sandbox.limits import Limits
@@ -27,7 +26,7 @@ SHARED_FROM_BYTES = 64 * 1024**2
 """A folder of this size is shared instead of copied. Smaller ones are copied because rename(2) fails with
 EXDEV for a shared directory, as it does in a container."""
 COPY_SECONDS = 1800.0
-LAYER, COPIES, OUTPUT = "layer", "copies", "output"
+LAYER, COPIES, OUTPUT, INPUTS = "layer", "copies", "output", "inputs.json"
 """Names in the directory of a result. The first two are laid out like the files of a sandbox."""
 
 
@@ -41,7 +40,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True):
     """Set if it was built with the landed changes of a workspace. No other one may use it then."""
     command: str
     prepared: str
-    """The name of the result of `prepare` that it was built with."""
+    """The `inputs` of the result of `prepare` that it was built with."""
     has_generated_files: bool
     """Copied from the manifest of the `prepared` result."""
     is_partial: bool
@@ -54,15 +53,19 @@ class Build(msgspec.Struct, frozen=True, kw_only=True):
 class Manifest(msgspec.Struct, frozen=True):
     """Describes a stored result, or a build cache."""
 
-    inputs: Inputs | None
-    """The inputs of the result; None for a build cache."""
+    inputs: str
+    """A hash of the files that the result depends on; empty for a build cache."""
     changed: tuple[str, ...]
     """Files of the snapshot that the command has changed or deleted."""
     size: int
     """Bytes of all that it has written."""
     build: Build | None = None
     has_generated_files: bool = False
-    """The command has left more in the checkout than a lock file."""
+    """The command has left more in the checkout than Cargo's lock file."""
+    workspace: str = ""
+    """Set if the command ran on changes of this workspace. No other one may use the result then."""
+    edits: dict[str, str] = {}
+    """The `versions` of the files that had not landed. Only a tree that has them may use the result."""
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)
@@ -76,6 +79,8 @@ class Prepared:
     outdated: frozenset[str] = frozenset()
     """The tracked files that must look newer than `built_ns`."""
     built_ns: int = 0
+    is_reused: bool = field(default=False, compare=False)
+    """The result was found in the cache: the command has not run for this call."""
 
     @staticmethod
     def joined(parts: Sequence["Prepared"], outdated: frozenset[str], built_ns: int) -> "Prepared":
@@ -117,10 +122,10 @@ class Prepared:
                 checkout.remove(path)
         await self.install(sandbox)
 
-    async def install_caches(self, sandbox: Sandbox) -> None:
-        """Add only the caches in the home, for another run of the command."""
+    async def install_downloads(self, sandbox: Sandbox) -> None:
+        """Add only the downloads in the home, for another run of the command."""
         await self._add(sandbox, (HOME,))
-        await sandbox.in_thread(keep_only_caches, sandbox.home)
+        await sandbox.in_thread(keep_only_downloads, sandbox.home)
 
     def layers_beneath(self, sandbox: Sandbox, *tracked: FileTable) -> list[Path]:
         """Return the layers that can be mounted beneath tracked files. `install` copies the others."""

@@ -37,7 +37,7 @@ class PreparedCache:
         for directory in self._newest_first(f"{key}.*"):
             with contextlib.suppress(FileNotFoundError):  # another process has just removed it
                 if (manifest := _read_manifest(directory)) and accept(manifest):
-                    return _hold(directory, manifest)
+                    return _hold(directory, manifest, is_reused=True)
         return None
 
     def add(self, key: str, manifest: Manifest, write: Callable[[Path], None]) -> Prepared:
@@ -54,6 +54,12 @@ class PreparedCache:
                 return _hold(new.rename(self._directory / f"{key}.{secrets.token_hex(8)}"), manifest)
         finally:
             scratch.remove()
+
+    def remove(self, key: str, select: Callable[[Manifest], bool]) -> None:
+        """Remove the selected results with this key, unless they are in use."""
+        for directory in self._newest_first(f"{key}.*"):
+            if (manifest := _read_manifest(directory)) and select(manifest):
+                self._remove_unless_held(directory)
 
     def remove_unused(self, since: float) -> None:
         """Remove the unlocked results that were last used before this time, in seconds since the epoch."""
@@ -93,11 +99,11 @@ def _read_manifest(directory: Path) -> Manifest | None:
         return None
 
 
-def _hold(directory: Path, manifest: Manifest) -> Prepared:
+def _hold(directory: Path, manifest: Manifest, *, is_reused: bool = False) -> Prepared:
     with contextlib.ExitStack() as stack:
         stack.enter_context(_locked(directory))
         os.utime(directory)
-        prepared = Prepared(directory, manifest)
+        prepared = Prepared(directory, manifest, is_reused=is_reused)
         weakref.finalize(prepared, stack.pop_all().close)
         return prepared
 

@@ -13,7 +13,6 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.excerpts import first_names, last_lines
-from codeconvoy.workers.isolation.checkouts.command_reads import CommandReads
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.isolation.checkouts.passes import CommandPasses, Pass, Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
@@ -65,7 +64,9 @@ class SnapshotCommands:
         setup = self.setup
         if not setup.prepare:
             return None
-        return await self.preparations.get(setup.prepare, tree, directory=setup.directory, log=self.log)
+        return await self.preparations.get(
+            setup.prepare, tree, directory=setup.directory, log=self.log, inputs=setup.prepare_inputs
+        )
 
     async def run(
         self,
@@ -130,9 +131,7 @@ class SnapshotCommands:
             how = "has read nothing that differs" if remembered.is_inferred else "was made on the same files"
             self.log.note(f"[not run again: a pass of the last hour {how}]")
             return remembered
-        # One command for everything reads nearly everything. The reads of a service leave no trace.
-        reads = CommandReads(command, passes) if part.name and not self.setup.services else None
-        outcome = await self._run(command, tree, prepared, seconds, reads=reads, needs_junit=not part.name)
+        outcome = await self._run(command, tree, prepared, seconds, needs_junit=not part.name)
         if outcome.exit_code and outcome.sandbox != "none":
             await asyncio.to_thread(passes.note_failure)
         # Without a sandbox, any file of the machine may have had a part in the result.
@@ -142,7 +141,6 @@ class SnapshotCommands:
                 output=outcome.output_tail,
                 tests_passed=outcome.tests_passed,
                 junit=outcome.junit,
-                inputs=reads.inputs if reads else None,
             )
             await asyncio.to_thread(passes.add, passed)
         return outcome
@@ -157,7 +155,6 @@ class SnapshotCommands:
         stdio: Stdio | None = None,
         arguments: Sequence[str] = (),
         *,
-        reads: CommandReads | None = None,
         needs_junit: bool = True,
     ) -> CommandOutcome:
         setup, report = self.setup, self.setup.check_report
@@ -167,12 +164,8 @@ class SnapshotCommands:
 
         async def install(sandbox: Sandbox) -> None:
             await fill_sandbox(tree, warm.files, sandbox)
-            if reads is not None:
-                await sandbox.in_thread(reads.begin, sandbox.checkout, bool(warm.found))
 
         async def collect(sandbox: Sandbox, was_killed: bool) -> None:
-            if reads is not None:
-                await sandbox.in_thread(reads.end)
             if self.take_files is not None:
                 await self.take_files(sandbox)
             await warm.keep(command, sandbox, was_killed)
@@ -184,7 +177,7 @@ class SnapshotCommands:
             read_only=tree.shared,
             install=install,
             collect=None if stdio or arguments else collect,
-            policy=replace(policy, overlay_files=0) if reads else policy,  # a layer has no access times
+            policy=policy,
             tests=tests,
             directory=setup.directory,
             log=self.log if stdio is None else None,
@@ -198,7 +191,7 @@ class SnapshotCommands:
 def _recall(passes: CommandPasses, reuse: Reuse) -> CommandOutcome | None:
     """Return the outcome of an earlier pass that may replace a run."""
     same = passes.on_same_tree() if reuse is not Reuse.NONE else None
-    found = same or (passes.with_same_inputs() if reuse is Reuse.SAME_INPUTS else None)
+    found = same
     if found is None:
         return None
     return CommandOutcome(

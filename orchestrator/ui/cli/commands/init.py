@@ -40,6 +40,7 @@ from codeconvoy.orchestrator.ui.cli.starting_point import starting_point
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
+from codeconvoy.workers.isolation.checkouts.prepare_inputs import default_inputs
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.roles.factory import check_declared
@@ -102,6 +103,8 @@ def init(
         hooks=replaced.hooks,
         fresh_check=replaced.fresh_check,
     )
+    kept = replaced.prepare_inputs if replaced.prepare == chosen.prepare else ()
+    chosen = chosen.overridden(prepare_inputs=kept or _choose_inputs(chosen.prepare, start.directory))
     trial = None if no_preflight else local_commands(settings, CheckSetup(), CommandLog())
     chosen = with_services_and_hooks(chosen, tree, start.directory, trial)
     if not chosen.check:
@@ -125,6 +128,12 @@ def _read_replaced(path: Path) -> JobDefaults:
         return read_defaults(path)
     except BadInput:  # there is no such file, or it is replaced because it is invalid
         return JobDefaults()
+
+
+def _choose_inputs(prepare: str, directory: str) -> tuple[str, ...]:
+    """Return the default inputs as globs from a folder. A workspace's lock file may be above that folder."""
+    to_top = "../" * len(Path(directory).parts)
+    return tuple(f"{to_top}**/{glob}" if to_top else glob for glob in default_inputs(prepare))
 
 
 def _choose_agent(settings: Settings, roles: Mapping[str, Role]) -> str:

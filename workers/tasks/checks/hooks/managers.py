@@ -12,6 +12,8 @@ class HookManager:
     command: str
     install: str = ""
     """Runs like `prepare`, with a network, and leaves the hooks' own tools in the home."""
+    inputs: tuple[str, ...] = ()
+    """The `prepare_inputs` of `install`."""
 
 
 _OWN_PRE_COMMIT = 'PATH="$HOME/.local/share/pre-commit/bin:$PATH"'
@@ -26,7 +28,9 @@ git init -q /tmp/hooks && cp .pre-commit-config.yaml /tmp/hooks && cd /tmp/hooks
 """Installs the hooks in a repository of their own, so that the result depends only on the configuration."""
 
 MANAGERS: Mapping[str, HookManager] = {
-    "pre-commit": HookManager(f"{_OWN_PRE_COMMIT} pre-commit run", _INSTALL_PRE_COMMIT),
+    "pre-commit": HookManager(
+        f"{_OWN_PRE_COMMIT} pre-commit run", _INSTALL_PRE_COMMIT, ("/.pre-commit-config.yaml",)
+    ),
     # Scripts for husky 5 to 8 source a file that only its installation creates.
     "husky": HookManager("mkdir -p .husky/_ && : >.husky/_/husky.sh && sh -e .husky/pre-commit"),
     "lefthook": HookManager("lefthook run pre-commit"),

@@ -12,6 +12,7 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, ServiceFailed
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.excerpts import last_lines, without_colours
+from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
@@ -128,7 +129,12 @@ class HookRunner:
         setup = commands.setup
         try:
             prepared = await commands.prepare(after)
-            tools = await commands.with_setup(prepare=manager.install, directory="").prepare(after)
+            installer = commands.with_setup(
+                prepare=manager.install, prepare_inputs=manager.inputs, directory=""
+            )
+            # A result that is made on edits serves no other edits.
+            is_reconfigured = any(matches(manager.inputs, path) for path in after.files.since(before.files))
+            tools = await installer.prepare(after if is_reconfigured else before)
         except AgentError as error:
             if error.retryable:
                 raise

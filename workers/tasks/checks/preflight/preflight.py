@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.paths import is_normal
 from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree, describe_missing
 from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
@@ -66,8 +67,11 @@ async def run_preflight(
     except AgentError as error:
         if error.retryable:
             raise
-        remedy = missing + remedy_for_prepare(setup.prepare, error.reason)
-        output, _, cause = failure_of_prepare(error).rpartition("\n\n")
+        if isinstance(error, DownloadFailed):
+            remedy, failure = missing + error.remedy, AgentError(error.failure)
+        else:
+            remedy, failure = missing + remedy_for_prepare(setup.prepare, error.reason), error
+        output, _, cause = failure_of_prepare(failure).rpartition("\n\n")
         reason = f"{cause}\n{output}" if "\n" in output else f"prepare failed: {output}"
         return Checked(passed=False, executed=False, exit_code=-1, reason=reason, remedy=remedy)
     found = await asyncio.to_thread(_judge, outcome, tree, setup, seconds)

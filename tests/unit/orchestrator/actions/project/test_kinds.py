@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
 from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.globs import from_directory, matches
 
 TESTS = {"tests/test_a.py": ""}
 NODE = {"package.json": '{"scripts": {"test": "vitest run"}}'}
@@ -24,6 +25,11 @@ def detect(files):
     ("files", "prepare", "check"),
     [
         ({"uv.lock": 'name = "pytest"', **TESTS}, "uv sync", UV_PYTEST),
+        (
+            {"pyproject.toml": '[tool.uv.workspace]\nmembers = ["libs/*"]', "uv.lock": '"pytest"', **TESTS},
+            "uv sync --all-packages",
+            UV_PYTEST,
+        ),
         ({"uv.lock": "", **TESTS}, "uv sync && uv pip install pytest", UV_PYTEST),
         (
             {"pyproject.toml": '[tool.uv]\n[dependency-groups]\ndev = ["ruff"]\n"q a" = ["pytest"]', **TESTS},
@@ -57,7 +63,7 @@ def detect(files):
         ({"Cargo.toml": '[workspace]\nmembers = ["a"]'}, "cargo fetch", "cargo test --offline --workspace"),
         (
             {"pom.xml": "", "mvnw": ""},
-            "./mvnw -B test -Dmaven.test.failure.ignore",
+            "./mvnw -B test -Dmaven.test.failure.ignore && ./mvnw -B clean",
             "./mvnw -B --offline test",
         ),
     ],
@@ -65,6 +71,40 @@ def detect(files):
 def test_the_commands_follow_the_manifests(files, prepare, check):
     first = detect(files)[0]
     assert (first.prepare, first.check) == (prepare, check)
+    assert bool(default_inputs(prepare)) == bool(prepare)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"build.gradle": ""},
+        {"CMakeLists.txt": "FetchContent_Declare(a)"},
+        {"tox.ini": "[testenv]\ncommands=a"},
+    ],
+)
+def test_a_detected_command_depends_on_its_manifest(files):
+    assert matches(default_inputs(detect(files)[0].prepare), min(files))
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "make deps",
+        "npm ci && npm run build",
+        f"{PIP} .",
+        "uv sync --no-editable",
+        "mvn -B test -Dmaven.test.failure.ignore",
+    ],
+)
+def test_a_command_that_may_leave_a_build_has_no_default_inputs(command):
+    assert default_inputs(command) == ()
+
+
+def test_inputs_follow_their_command():
+    defaults = JobDefaults(prepare="make", prepare_inputs=("*.lock", "/Makefile"))
+    assert defaults.overridden(prepare="make all").prepare_inputs == ()
+    moved = defaults.moved(Path("/top/web"), Path("/top/web/src")).prepare_inputs
+    assert [from_directory(glob, "web/src") for glob in moved] == ["/web/**/*.lock", "/web/Makefile"]
 
 
 def test_manifests_of_subfolders_do_not_count():

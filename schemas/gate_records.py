@@ -47,8 +47,7 @@ class Basis(StrEnum):
     UNCHECKED = "unchecked"
     """The head is red and has no test report, so the check can't judge the batch."""
     INFERRED = "inferred"
-    """Some commands of the check have passed, and the others have read nothing that has changed since their
-    last pass. The batch is not green, so it is published only after a later pass of all of them."""
+    """Only in older logs: some commands of the check were left out, so the batch is not green."""
 
 
 class Stamp(_Record, frozen=True, kw_only=True):
@@ -64,6 +63,8 @@ class Stamp(_Record, frozen=True, kw_only=True):
     basis: Basis = Basis.PASSED
     merged: tuple[str, ...] = ()
     """The files in which the gate has merged the proposal with the changes before it."""
+    is_fresh: bool = False
+    """The batch has passed a run that reused nothing but downloads."""
 
     @property
     def is_green(self) -> bool:
@@ -92,6 +93,8 @@ class HeadChecked(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
     passed: bool
     output: str = ""
     """The end of the output of a failed check."""
+    is_fresh: bool = False
+    """The run that has passed has reused nothing but downloads."""
 
 
 class CheckOutcome(StrEnum):

@@ -90,6 +90,10 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """A preflight's check has failed without naming failed tests, so it can't show what a change breaks."""
     seconds: float = 0.0
     """The time that a preflight's check takes, also if an earlier pass has replaced its run."""
+    is_remembered: bool = False
+    """Nothing was run: the same files have passed before."""
+    earlier_failure: str = ""
+    """The cause with which a check that has passed has failed on the same files before."""
 
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):

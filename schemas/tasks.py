@@ -180,6 +180,8 @@ class CheckWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     """The job's `check_report`."""
     is_fresh: bool = False
     """Only a run that has reused nothing but downloads counts."""
+    has_changes: bool = True
+    """The job has landed changes. If not, a pass of the gate may be older than the job."""
 
 
 class RevertWork(_Part, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RevertWork"):
@@ -284,6 +286,8 @@ class Task(_Part, frozen=True, kw_only=True):
     """The job's `hooks`."""
     prepare_inputs: tuple[str, ...] = ()
     """The job's `prepare_inputs`."""
+    fresh_check: bool = False
+    """Only a run of the check that has reused nothing but downloads decides."""
 
     @property
     def subject(self) -> str:

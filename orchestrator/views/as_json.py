@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.views.task_view import TaskView
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.preflight import preflight_of
+from codeconvoy.schemas.job.publication import last_check
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import GateState
 
@@ -29,6 +30,8 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "workspace": job.spec.workspace if job.spec else "",
         "directory": job.spec.directory if job.spec else "",
         "preflight": preflight_of(job),
+        "last_check": last_check(job),
+        "fresh_check": job.switches.has_fresh_check,
         "prepare_runs": job.prepare_runs,
         "start": job.imported.start if job.imported else "",
         "submitted_at": job.submitted_at,

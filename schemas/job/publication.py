@@ -4,7 +4,7 @@ A person may push to the branch between the two. Then both are repeated, a bound
 """
 
 from codeconvoy.schemas import ids
-from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.results import UNKNOWN_SNAPSHOT, Checked, Published
 from codeconvoy.schemas.tasks import CheckWork, PublishWork
@@ -16,20 +16,21 @@ def start_check(step: Step) -> bool:
     """Dispatch the check if it is due. Return whether the job has to wait for it."""
     job, spec = step.job, step.spec
     checks, publications = _tasks(step, "check"), _tasks(step, "publish")
+    has_changes = bool(step.tally.changes)
     if publications:
         result = publications[-1].result
         may_repeat = len(publications) == len(checks) < MAX_CHECKS and not job.is_cancel_requested
         is_due = may_repeat and isinstance(result, Published) and result.needs_check
     else:  # a gate's branch gets no change without a check
-        is_due = (
-            job.ends_as is None and not checks and bool(spec.check or (job.has_gate and step.tally.changes))
-        )
+        has_command = spec.check or (spec.prepare and job.switches.has_fresh_check and not spec.plan_only)
+        is_due = job.ends_as is None and not checks and bool(has_command or (job.has_gate and has_changes))
     if is_due:
         work = CheckWork(
             command=spec.check,
             prepare=spec.prepare,
             check_report=spec.check_report,
             is_fresh=job.switches.has_fresh_check,
+            has_changes=has_changes or not job.switches.has_fresh_check,
         )
         step.send_to_service(_task_id(step, "check", len(checks)), work)
     return is_due
@@ -55,6 +56,12 @@ def publication_failure(step: Step) -> str:
     if step.spec.pull_request and published and published.pull_request and published.pull_request.problem:
         return f"the work is on {published.branch}, but {published.pull_request.problem}"
     return ""
+
+
+def last_check(job: JobState) -> Checked | None:
+    """Return the result of a job's last check, if it has one."""
+    states = (job.tasks.get(ids.task_id(job.job_id, "check", "", "", n)) for n in reversed(range(MAX_CHECKS)))
+    return next((state.result for state in states if state and isinstance(state.result, Checked)), None)
 
 
 def _last_passed(step: Step) -> int:

@@ -244,6 +244,7 @@ class Step:
             services=spec.services,
             hooks=spec.hooks,
             prepare_inputs=spec.prepare_inputs,
+            fresh_check=self.job.switches.has_fresh_check,
         )
         state = self._with_last_round(
             TaskState(task=task, unit=unit, author=author, deadline=self.no_deadline_yet)

@@ -49,13 +49,15 @@ def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
     """Return the gate after a stamped proposal has landed. `head` includes it."""
     turn = Turn(batch=stamp.batch, position=stamp.position + 1, head=head)
     gate = replace(gate, turn=turn if stamp.position < stamp.size else None)
-    return _on_pass(gate, head) if stamp.is_green else gate
+    return _on_pass(gate, head, stamp.is_fresh) if stamp.is_green else gate
 
 
-def after_check(gate: GateState, head: int, output: str = "", *, has_passed: bool) -> GateState:
+def after_check(
+    gate: GateState, head: int, output: str = "", *, has_passed: bool, is_fresh: bool = False
+) -> GateState:
     """Return the gate after a snapshot was found green or red."""
     if has_passed:
-        return _on_pass(gate, head)
+        return _on_pass(gate, head, is_fresh)
     if head < max(gate.green or 0, gate.red or 0):
         return gate
     return replace(gate, red=head, red_output=last_lines(output, MAX_REASON_CHARS))
@@ -77,7 +79,7 @@ def on_record(workspace: Workspace, record: GateRecord, timestamp: int) -> Works
 def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, timestamp: int) -> GateState:
     match record:
         case HeadChecked(head=head, passed=passed, output=output):
-            return after_check(gate, head, output, has_passed=passed)
+            return after_check(gate, head, output, has_passed=passed, is_fresh=record.is_fresh)
         case CheckBegun(run_id=run_id, head=head, tasks=tasks, step=step):
             # A worker that has died leaves its runs behind.
             others = (run for run in gate.running if run.step == step and run.run_id != run_id)
@@ -92,7 +94,9 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
             return replace(gate, running=running, runs=gate.runs + 1)
 
 
-def _on_pass(gate: GateState, head: int) -> GateState:
+def _on_pass(gate: GateState, head: int, is_fresh: bool) -> GateState:
+    if is_fresh:
+        gate = replace(gate, fresh=max(head, gate.fresh or 0))
     if gate.red is not None and gate.red <= head:
         gate = replace(gate, red=None, red_output="")
     return replace(gate, green=max(head, gate.green or 0))

@@ -137,6 +137,8 @@ class GateState(_State, frozen=True, kw_only=True):
     """The number of trees that have passed after failing."""
     flaky_tests: tuple[str, ...] = ()
     """The tests that had failed on the last such tree, if the check writes a report."""
+    fresh: int | None = None
+    """The last change whose snapshot has passed a run that reused nothing but downloads."""
 
     def is_green_at(self, change: int) -> bool:
         """Return whether this change is `green`, and its snapshot has not failed the check since."""

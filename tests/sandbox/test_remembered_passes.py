@@ -3,17 +3,21 @@
 import asyncio
 import os
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Entry
-from codeconvoy.schemas.gate_records import GateSettings
+from codeconvoy.schemas.gate_records import GateSettings, HeadChecked
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.named_checks import join_checks
 from codeconvoy.schemas.proposals import Edit, Proposed, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.workers.git.file_reader import FileReader
+from codeconvoy.workers.isolation.checkouts import preparation
+from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import VALID_SECONDS, Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, read_commit
@@ -41,9 +45,13 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path, FILES)
 
 
-def check(project, command, tree=None, reuse=Reuse.SAME_INPUTS, stops_early=False, **setup):
+def check(
+    project, command, tree=None, reuse=Reuse.SAME_TREE, stops_early=False, job="", fresh=False, **setup
+):
     line = command if isinstance(command, str) else join_checks(command)
-    commands = SnapshotCommands(project.preparations, CheckSetup(check=line, **setup))
+    commands = SnapshotCommands(
+        project.preparations, CheckSetup(check=line, **setup), job_id=job, is_fresh=fresh
+    )
     return asyncio.run(
         run_check(commands, tree or project.tree(), WAIT_SECONDS, reuse, stops_early=stops_early)
     )
@@ -52,7 +60,7 @@ def check(project, command, tree=None, reuse=Reuse.SAME_INPUTS, stops_early=Fals
 def test_a_pass_counts_only_for_the_same_files_command_and_environment(project: Project) -> None:
     first = check(project, REPORT, check_report="junit.xml")
     again = check(project, REPORT, check_report="junit.xml")
-    assert (first.is_remembered, again.is_remembered, again.is_inferred) == (False, True, False)
+    assert (first.is_remembered, again.is_remembered) == (False, True)
     assert (again.junit, again.seconds) == (first.junit, first.seconds) and again.junit.passed
     others = [
         check(project, REPORT, reuse=Reuse.NONE, check_report="junit.xml"),
@@ -116,33 +124,52 @@ def test_a_pass_of_convoy_init_counts_for_the_preflight(project: Project) -> Non
     assert check(project, "true", tree).is_remembered
 
 
-@pytest.mark.parametrize(
-    ("command", "unaffected", "affected"),
-    [
-        ("cat api/*", ["web/b.js", "web/new.js"], ["api/a.py", "api/new.py", "-api/a.py", "setup.cfg"]),
-        ("test ! -e web/new.js -a -s docs/c.md", ["api/a.py"], ["web/new.js", "docs/c.md", "-docs/c.md"]),
-        ("git show HEAD:api/a.py", [], ["web/b.js"]),
-    ],
-)
-def test_a_named_command_is_left_out_if_it_has_read_nothing_that_differs(
-    project: Project, command: str, unaffected: list[str], affected: list[str]
-) -> None:
-    tree = project.tree()
-    assert check(project, {"one": command}).exit_code == 0
-    commands = SnapshotCommands(project.preparations)
+def test_every_named_command_runs_on_other_files(project: Project) -> None:
+    named = {"api": "cat api/*", "links": "test -e docs/c.md"}
+    assert check(project, named).exit_code == 0
+    assert check(project, named, project.tree().changed({"docs/c.md": None})).exit_code == 1
 
-    def edited(path: str):
-        return tree.changed({path[1:]: None}) if path.startswith("-") else tree.with_file(path, b"other\n")
 
-    left_out = [
-        path
-        for path in unaffected + affected
-        if commands.passes_of(command, "one", edited(path)).with_same_inputs()
-    ]
-    assert left_out == unaffected
-    for path in unaffected[:1]:
-        assert check(project, {"one": command}, edited(path)).is_inferred
-        assert not check(project, {"one": command}, edited(path), Reuse.SAME_TREE).has_older_pass
+def test_only_the_jobs_own_run_without_caches_replaces_a_fresh_one(project: Project) -> None:
+    assert check(project, "true", job="first", prepare="true").is_fresh
+    assert check(project, "true", job="first", fresh=True, prepare="true").is_remembered
+    assert not check(project, "true", reuse=Reuse.NONE, job="second", prepare="true").is_fresh
+    for job in ("second", "third"):
+        ended = check(project, "true", job=job, fresh=True, prepare="true")
+        assert (ended.is_remembered, ended.is_fresh, ended.has_prepared) == (False, True, True)
+
+
+def test_a_fresh_check_installs_once_for_all_of_its_commands(project: Project) -> None:
+    setup = CheckSetup(check=join_checks({"one": "true", "two": "true"}), prepare="true")
+    commands = SnapshotCommands(project.preparations, setup, is_fresh=True)
+    assert asyncio.run(run_check(commands, project.tree(), WAIT_SECONDS, Reuse.NONE)).is_fresh
+    assert commands.log.content().count(b"[prepare runs") == 1
+
+
+def test_a_pass_after_a_failure_of_the_same_job_is_flaky(project: Project, tmp_path: Path) -> None:
+    (flag := tmp_path / "shown/below/up").parent.mkdir(parents=True)
+    project.use(settings={"paths": [str(tmp_path / "shown")]})
+    line = f"test -e {flag} || ! echo Error: too early"
+    assert check(project, line, job="one").exit_code == 1
+    flag.write_text("")
+    assert check(project, line, job="other").earlier_failure == ""
+    assert check(project, line, job="one").earlier_failure == "Error: too early"
+
+
+def test_an_outdated_install_blames_no_agent(project: Project) -> None:
+    setup = CheckSetup(
+        check="cmp api/a.py a.local",
+        prepare="cp api/a.py a.local",
+        prepare_inputs=("web/",),
+        fresh_check=True,
+    )
+    commands, checkout = SnapshotCommands(project.preparations, setup), project.checkouts.open()
+    warnings: list[str] = []
+    asyncio.run(commands.prepare(checkout.tree))
+    (checkout.path / "api/a.py").write_text("x = 2\n")
+    agent = AgentCheck(commands, WAIT_SECONDS, warnings.append)
+    assert not asyncio.run(agent.failure(checkout.tree, collect(checkout).edits))
+    assert "flaky or a cache was outdated" in warnings[0]
 
 
 def test_the_first_failure_stops_a_command_that_runs_beside_it(project: Project) -> None:
@@ -179,28 +206,42 @@ def test_one_command_writes_the_report_in_which_the_others_count_as_tests(projec
     assert without.exit_code == 1 and "none of its commands wrote a report" in output_of(without)
 
 
-@pytest.mark.parametrize(("content", "is_sound"), [(b"x = 2\n", True), (b"x = 1000000\n", False)])
-def test_the_gate_is_green_only_after_all_commands_have_run(
-    tmp_path: Path, content: bytes, is_sound: bool
-) -> None:
-    unseen = "n=a; test $(stat -c %s api/$n.py) -lt 10"  # it reads nothing, and does not name the file
-    line = join_checks({"syntax": "grep -q = api/*", "size": unseen})
+def gate_with(tmp_path: Path, prepare: str, content: bytes):
+    """Return a gate with one queued edit. The base is green, and its install is in the cache."""
     world = GitWorld(repository(tmp_path / "repo", FILES))
-    world.imported(check=line, gate=GateSettings(seconds=int(WAIT_SECONDS)))
+    settings = GateSettings(
+        seconds=int(WAIT_SECONDS), prepare=prepare, prepare_inputs=("web/",), fresh_check=True
+    )
+    world.imported(check="true", gate=settings)
     log, files = world.log, FileReader(world.log, world.cache)
     checker = SandboxChecker(snapshots := Snapshots(files), Preparations(world.cache))
-    gate = Gate(files, log, RecordedChecks(checker, world.access.writer), snapshots=snapshots)
-
-    async def check_head() -> bool:
-        head = await log.view("w")
-        return (await gate.check_head(head, head.changes, WAIT_SECONDS)).passed
-
-    assert asyncio.run(check_head())
+    with suppress(DownloadFailed):
+        asyncio.run(checker.preparations.get(prepare, asyncio.run(snapshots.read("w", 0)), inputs=("web/",)))
+    log.add(world.record(HeadChecked(head=0, passed=True), ""))
     before, after = (Entry(blob=blob_id(one)) for one in (FILES["api/a.py"], content))
     edit = Edit(path="api/a.py", base=before, result=after, content=content)
     log.add(
         world.record(Proposed(snapshot=0, edits=(edit,), terms=Terms(is_gated=True), result=Worked()), "t")
     )
+    return Gate(files, log, RecordedChecks(checker, world.access.writer), snapshots=snapshots), log
+
+
+@pytest.mark.parametrize(("content", "changes"), [(b"x = 2\n", 1), (b"broken\n", 0)])
+def test_a_change_that_only_breaks_a_new_install_goes_back(
+    tmp_path: Path, content: bytes, changes: int
+) -> None:
+    gate, log = gate_with(tmp_path, "grep = api/a.py", content)
     asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
-    assert (log.workspace.changes, log.workspace.gate.green) == (1, 0)
-    assert (asyncio.run(check_head()), log.workspace.gate.green) == (is_sound, int(is_sound))
+    assert (log.workspace.changes, log.workspace.gate.fresh, log.workspace.gate.queue) == (
+        changes,
+        changes,
+        (),
+    )
+
+
+def test_the_gate_waits_for_the_end_of_an_outage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(preparation, "RETRY_SECONDS", ())
+    gate, log = gate_with(tmp_path, "! echo 503 Service Unavailable", b"x = 2\n")
+    with pytest.raises(Unavailable, match="download"):
+        asyncio.run(gate.serve("w", log.workspace.gate.queue[0].proposal))
+    assert (len(log.workspace.gate.queue), log.workspace.gate.red) == (1, None)

@@ -4,10 +4,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.gate_records import CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
-from codeconvoy.schemas.tasks import Task
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.landing import Verdict
 from codeconvoy.schemas.workspace.state import GateState
 from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest
@@ -56,6 +59,15 @@ class GateWorld(TaskWorld):
             assert not asyncio.run(self.handle(self.executor, self.first_task()))
             self.merge()
 
+    def last_check(self, **work: bool) -> Checked:
+        """Run the check with which a job ends."""
+        task = replace(
+            gate_task(NAME, "j", Queued(task_id="check", round=1, proposal=0)),
+            work=CheckWork(command="check", **work),
+            after=self.log.workspace.changes,
+        )
+        return asyncio.run(self.gate.check_head(asyncio.run(self.log.view(NAME)), task))
+
     def blamed(self) -> set[str]:
         """Return the tasks that the gate has sent back."""
         rounds = self.log.workspace.rounds.items()
@@ -74,7 +86,12 @@ class GateWorld(TaskWorld):
         failed = _failures(files) & frozenset(request.tests or files)
         outcome = CheckOutcome.FAILED if failed else CheckOutcome.PASSED
         report = report_of(failed, set(files).intersection(request.tests or files) - failed)
-        return CheckRun(outcome, f"FAILED {sorted(failed)}", report if self._has_report else None)
+        return CheckRun(
+            outcome,
+            f"FAILED {sorted(failed)}",
+            report if self._has_report else None,
+            is_fresh=request.is_fresh,
+        )
 
 
 def report_of(failed: Iterable[str], passed: Iterable[str] = ()) -> JunitReport:

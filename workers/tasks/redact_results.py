@@ -12,7 +12,18 @@ from codeconvoy.workers.redact import Redact
 
 MAX_CHARS = 10_000
 """The length at which a text is cut."""
-_WORDS = ("question", "preamble", "summary", "message", "reason", "remedy", "detail", "comments", "name")
+_WORDS = (
+    "question",
+    "preamble",
+    "summary",
+    "message",
+    "reason",
+    "remedy",
+    "detail",
+    "comments",
+    "name",
+    "earlier_failure",
+)
 """Fields that hold an agent's or a program's own words."""
 
 S = TypeVar("S", bound=msgspec.Struct)

@@ -63,8 +63,12 @@ class CommandOutcome:
     """Nothing was run: this is the outcome of an earlier pass."""
     has_older_pass: bool = False
     """The outcome rests on an earlier pass, at least for one command of a check."""
-    is_inferred: bool = False
-    """An earlier pass counts that was made on another tree."""
+    is_fresh: bool = False
+    """The run has reused nothing but downloads."""
+    has_prepared: bool = False
+    """`prepare` has run for it."""
+    earlier_failure: str = ""
+    """The cause with which a command that has passed has failed on the same files before, so it is flaky."""
     is_incomplete: bool = False
     """A command of a check has failed, and others were stopped."""
 

@@ -22,6 +22,7 @@ class CheckSetup:
     check_report: str = ""
     recheck: str = ""
     services: Services = field(default_factory=dict)
+    fresh_check: bool = False
 
     @classmethod
     def of_task(cls, task: Task, check: str = "", check_report: str = "") -> Self:
@@ -33,6 +34,7 @@ class CheckSetup:
             directory=task.directory,
             check_report=check_report,
             services=task.services,
+            fresh_check=task.fresh_check,
         )
 
     @classmethod
@@ -48,4 +50,5 @@ class CheckSetup:
             check_report=gate.check_report,
             recheck=gate.recheck,
             services=gate.services,
+            fresh_check=gate.fresh_check,
         )

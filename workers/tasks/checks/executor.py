@@ -10,6 +10,7 @@ import shlex
 import sys
 import tempfile
 from contextlib import nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -72,7 +73,7 @@ class RunnerTasks(Executor):
         seen = await self._files.snapshot(task.workspace, reads, task.after)
         tree = await self._snapshots.read(task.workspace, seen.number)
         async with self._outputs.recording(task) if self._outputs else nullcontext(CommandLog()) as log:
-            commands = SnapshotCommands(self._preparations, CheckSetup.of_task(task), log)
+            commands = SnapshotCommands(self._preparations, CheckSetup.of_task(task), log, job_id=task.job_id)
             match work:
                 case RunWork():
                     result: Result = await self._test(commands, task, work, seen, tree)
@@ -114,7 +115,7 @@ class RunnerTasks(Executor):
                 if (
                     broken.retryable
                     or files is not tree
-                    or not await _can_prepare(commands, await read_base())
+                    or not await _can_prepare(replace(commands, is_fresh=True), await read_base())
                 ):
                     raise
                 return Tested(outcome=REGRESSED, detail=broken.reason, cause=cause_in(broken.reason))
@@ -156,7 +157,7 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         seconds = min(seconds, CHECK_SECONDS)
         checked = await run_preflight(commands, tree, seconds)
         return await with_hook_trial(checked, HookRunner(task.hooks, commands, seconds), tree)
-    outcome = await run_check(commands, tree, seconds, Reuse.SAME_TREE)
+    outcome = await run_check(replace(commands, is_fresh=work.is_fresh), tree, seconds, Reuse.SAME_TREE)
     return Checked(
         passed=outcome.exit_code == 0,
         executed=outcome.sandbox != "none",
@@ -164,6 +165,8 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         detail=output_of(outcome),
         reason=cause_of(outcome) if outcome.exit_code else "",
         snapshot=tree.number,
+        is_remembered=outcome.is_remembered,
+        earlier_failure=outcome.earlier_failure,
     )
 
 

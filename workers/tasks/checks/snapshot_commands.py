@@ -7,6 +7,7 @@ import posixpath
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, NamedTuple, Self
 
 import msgspec
@@ -14,7 +15,7 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
-from codeconvoy.workers.isolation.checkouts.passes import CommandPasses, Pass, Reuse
+from codeconvoy.workers.isolation.checkouts.passes import CommandPasses, Failure, Pass, Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
@@ -32,12 +33,33 @@ _PATHS_SHOWN = 3
 _ALL_ARGUMENTS = re.compile(r"\$\{?[@*]")
 
 
+class SharedPrepare:
+    """Runs `prepare` once for all commands of one check. The output goes to the first one's log."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._result: Prepared | AgentError | None = None
+
+    async def get(self, commands: "SnapshotCommands", tree: SnapshotTree) -> Prepared | None:
+        """Return or raise what `SnapshotCommands.prepare` does."""
+        async with self._lock:
+            if self._result is None:
+                try:
+                    self._result = await commands.prepare(tree)
+                except AgentError as error:
+                    self._result = error
+        if isinstance(self._result, AgentError):
+            raise self._result
+        return self._result
+
+
 class CheckPart(NamedTuple):
     """Marks a command as a part of the check, whose passes are remembered."""
 
     name: str
     """Empty: it is the whole check."""
     reuse: Reuse
+    prepare: SharedPrepare
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +72,9 @@ class SnapshotCommands:
     """Receives the whole output of `prepare` and the commands."""
     take_files: Callable[[Sandbox], Awaitable[None]] | None = None
     """Reads what a command has written, before its sandbox is removed."""
+    job_id: str = ""
+    is_fresh: bool = False
+    """Commands run as in a fresh clone: `prepare` runs again, and nothing is reused but downloads."""
 
     def with_setup(self, **changes: Any) -> Self:
         """Return a copy in which some fields of the setup are replaced."""
@@ -65,7 +90,12 @@ class SnapshotCommands:
         if not setup.prepare:
             return None
         return await self.preparations.get(
-            setup.prepare, tree, directory=setup.directory, log=self.log, inputs=setup.prepare_inputs
+            setup.prepare,
+            tree,
+            directory=setup.directory,
+            log=self.log,
+            inputs=setup.prepare_inputs,
+            fresh=self.is_fresh,
         )
 
     async def run(
@@ -95,45 +125,43 @@ class SnapshotCommands:
         with self.log.section(lambda: f"{name}{_describe_files(tree)}: {ending}") as log:
             commands = replace(self, log=log)
             try:
-                try:
-                    prepared = await commands.prepare(tree)
-                except Unavailable as why:
-                    outcome = not_executed(why)
+                if part:
+                    outcome = await commands._check(command, tree, seconds, part)
                 else:
-                    outcome = await (
-                        commands._check(command, tree, prepared, seconds, part)
-                        if part
-                        else commands._run(command, tree, prepared, seconds, tests, stdio, arguments)
-                    )
+                    prepare = commands.prepare(tree)
+                    outcome = await commands._run(command, tree, prepare, seconds, tests, stdio, arguments)
             except AgentError:
                 ending = "prepare failed"
                 raise
             ending = _describe_ending(outcome)
             return outcome
 
-    def passes_of(
-        self, command: str, name: str, tree: SnapshotTree, prepared: Prepared | None = None
-    ) -> CommandPasses:
+    def passes_of(self, command: str, name: str, tree: SnapshotTree) -> CommandPasses:
         """Return the remembered passes of a check's command. This blocks."""
         setup = self.setup
         machine = self.preparations.key(setup.prepare, tree, setup.directory)
         key = digest(machine, command, bool(name), setup.check_report, msgspec.to_builtins(setup.services))
-        return CommandPasses(self.preparations.passes, key, tree, prepared)
+        return CommandPasses(self.preparations.passes, key, tree)
 
     async def _check(
-        self, command: str, tree: SnapshotTree, prepared: Prepared | None, seconds: float, part: CheckPart
+        self, command: str, tree: SnapshotTree, seconds: float, part: CheckPart
     ) -> CommandOutcome:
         """Run a command of the check, unless an earlier pass may replace the run."""
-        passes = await asyncio.to_thread(self.passes_of, command, part.name, tree, prepared)
-        if remembered := await asyncio.to_thread(_recall, passes, part.reuse):
-            self.log.note(f"$ {command}")
-            self.log.write(remembered.output_tail)
-            how = "has read nothing that differs" if remembered.is_inferred else "was made on the same files"
-            self.log.note(f"[not run again: a pass of the last hour {how}]")
-            return remembered
-        outcome = await self._run(command, tree, prepared, seconds, needs_junit=not part.name)
+        passes = await asyncio.to_thread(self.passes_of, command, part.name, tree)
+        failure = await asyncio.to_thread(passes.failure_in, self.job_id)
+        if part.reuse is Reuse.SAME_TREE and failure is None:
+            passed = await asyncio.to_thread(passes.on_same_tree)
+            if passed is not None and await self._may_replace_run(passed, tree, part):
+                return self._recall(command, passed)
+        outcome = await self._run(
+            command, tree, part.prepare.get(self, tree), seconds, needs_junit=not part.name
+        )
         if outcome.exit_code and outcome.sandbox != "none":
-            await asyncio.to_thread(passes.note_failure)
+            # A run that was stopped may only have had less time than the next one.
+            failed = (
+                None if outcome.timed_out else Failure(cause=cause_of(outcome), is_fresh=outcome.is_fresh)
+            )
+            await asyncio.to_thread(passes.add_failure, self.job_id, failed)
         # Without a sandbox, any file of the machine may have had a part in the result.
         elif outcome.exit_code == 0 and outcome.sandbox == "bubblewrap":
             passed = Pass(
@@ -141,15 +169,47 @@ class SnapshotCommands:
                 output=outcome.output_tail,
                 tests_passed=outcome.tests_passed,
                 junit=outcome.junit,
+                prepared=_name_of(await part.prepare.get(self, tree)),
+                fresh_for=self.job_id if outcome.is_fresh else "",
             )
             await asyncio.to_thread(passes.add, passed)
+        # If only the failure has used caches, these may have been outdated.
+        if outcome.exit_code == 0 and failure is not None and (failure.is_fresh or not outcome.is_fresh):
+            return replace(outcome, earlier_failure=failure.cause)
         return outcome
+
+    async def _may_replace_run(self, passed: Pass, tree: SnapshotTree, part: CheckPart) -> bool:
+        if self.is_fresh:  # an earlier job's pass says nothing about today's date or package index
+            return self._is_own_fresh_run(passed)
+        return passed.prepared == _name_of(await part.prepare.get(self, tree))
+
+    def _is_own_fresh_run(self, passed: Pass) -> bool:
+        return bool(self.job_id) and passed.fresh_for == self.job_id
+
+    def _recall(self, command: str, passed: Pass) -> CommandOutcome:
+        is_fresh = self._is_own_fresh_run(passed)
+        self.log.note(f"$ {command}")
+        self.log.write(passed.output)
+        which = "of this job, without caches," if is_fresh else "of the last hour"
+        self.log.note(f"[not run again: a pass {which} was made on the same files]")
+        return CommandOutcome(
+            exit_code=0,
+            timed_out=False,
+            output_tail=passed.output,
+            sandbox="bubblewrap",
+            tests_passed=passed.tests_passed,
+            junit=passed.junit,
+            seconds=passed.seconds,
+            is_remembered=True,
+            has_older_pass=True,
+            is_fresh=is_fresh,
+        )
 
     async def _run(
         self,
         command: str,
         tree: SnapshotTree,
-        prepared: Prepared | None,
+        prepare: Awaitable[Prepared | None],
         seconds: float,
         tests: bool = False,
         stdio: Stdio | None = None,
@@ -157,27 +217,32 @@ class SnapshotCommands:
         *,
         needs_junit: bool = True,
     ) -> CommandOutcome:
-        setup, report = self.setup, self.setup.check_report
-        warm = await self.preparations.warm_start(setup.prepare, tree, prepared, directory=setup.directory)
-        warm.describe(self.log)
-        limits, policy = limits_on(tree, seconds), self.preparations.policy.for_project(tree.clone)
-
-        async def install(sandbox: Sandbox) -> None:
-            await fill_sandbox(tree, warm.files, sandbox)
+        try:
+            prepared = await prepare
+        except Unavailable as why:
+            return not_executed(why)
+        setup, report, warm = self.setup, self.setup.check_report, None
+        if not self.is_fresh:
+            warm = await self.preparations.warm_start(
+                setup.prepare, tree, prepared, directory=setup.directory
+            )
+            warm.describe(self.log)
+        files, limits = warm.files if warm else prepared, limits_on(tree, seconds)
 
         async def collect(sandbox: Sandbox, was_killed: bool) -> None:
             if self.take_files is not None:
                 await self.take_files(sandbox)
-            await warm.keep(command, sandbox, was_killed)
+            if warm is not None:
+                await warm.keep(command, sandbox, was_killed)
 
-        return await run(
+        outcome = await run(
             _with_arguments(command, arguments) if arguments else command,
             None,
-            warm.files.add_room(limits) if warm.files else limits,
+            files.add_room(limits) if files else limits,
             read_only=tree.shared,
-            install=install,
+            install=partial(fill_sandbox, tree, files),
             collect=None if stdio or arguments else collect,
-            policy=policy,
+            policy=self.preparations.policy.for_project(tree.clone),
             tests=tests,
             directory=setup.directory,
             log=self.log if stdio is None else None,
@@ -186,26 +251,13 @@ class SnapshotCommands:
             services=setup.services,
             needs_junit=needs_junit,
         )
+        has_prepared = prepared is not None and not prepared.is_reused
+        is_fresh = (prepared is None or has_prepared) and not (warm and warm.found)
+        return replace(outcome, is_fresh=is_fresh, has_prepared=has_prepared)
 
 
-def _recall(passes: CommandPasses, reuse: Reuse) -> CommandOutcome | None:
-    """Return the outcome of an earlier pass that may replace a run."""
-    same = passes.on_same_tree() if reuse is not Reuse.NONE else None
-    found = same
-    if found is None:
-        return None
-    return CommandOutcome(
-        exit_code=0,
-        timed_out=False,
-        output_tail=found.output,
-        sandbox="bubblewrap",
-        tests_passed=found.tests_passed,
-        junit=found.junit,
-        seconds=found.seconds,
-        is_remembered=True,
-        has_older_pass=True,
-        is_inferred=same is None,
-    )
+def _name_of(prepared: Prepared | None) -> str:
+    return prepared.directory.name if prepared else ""
 
 
 def _describe_files(tree: SnapshotTree) -> str:

@@ -11,7 +11,12 @@ from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.command_run import CommandOutcome
 from codeconvoy.workers.isolation.sandbox.junit import JunitReport, ReportedTest, combine
 from codeconvoy.workers.tasks.checks.preflight.diagnosis import diagnose_check
-from codeconvoy.workers.tasks.checks.snapshot_commands import CheckPart, SnapshotCommands, output_of
+from codeconvoy.workers.tasks.checks.snapshot_commands import (
+    CheckPart,
+    SharedPrepare,
+    SnapshotCommands,
+    output_of,
+)
 
 MIN_AT_ONCE = 4
 """Commands that run side by side even on fewer cores: many of them mostly wait."""
@@ -27,16 +32,16 @@ async def run_check(
     Raises:
         AgentError: `prepare` has failed.
     """
-    named = split_check(commands.setup.check or "true")
+    named, prepare = split_check(commands.setup.check or "true"), SharedPrepare()
     if "" in named:
-        return await commands.run(named[""], tree, seconds, part=CheckPart("", reuse))
+        return await commands.run(named[""], tree, seconds, part=CheckPart("", reuse, prepare))
     slots, clock = asyncio.Semaphore(max(MIN_AT_ONCE, os.cpu_count() or 1)), asyncio.get_running_loop().time
 
     async def run(name: str) -> CommandOutcome:
         queued = clock()
         async with slots:
             left = max(seconds - (clock() - queued), min(seconds, 1.0))
-            return await commands.run(named[name], tree, left, part=CheckPart(name, reuse))
+            return await commands.run(named[name], tree, left, part=CheckPart(name, reuse, prepare))
 
     def last_duration(name: str) -> float:
         latest = commands.passes_of(named[name], name, tree).latest()
@@ -83,7 +88,9 @@ def _combine(ended: Mapping[str, CommandOutcome], report: str) -> CommandOutcome
         seconds=max(one.seconds for one in outcomes),
         is_remembered=all(one.is_remembered for one in outcomes),
         has_older_pass=any(one.has_older_pass for one in outcomes),
-        is_inferred=any(one.is_inferred for one in outcomes),
+        is_fresh=all(one.is_fresh for one in outcomes),
+        has_prepared=any(one.has_prepared for one in outcomes),
+        earlier_failure="" if failed else max(one.earlier_failure for one in outcomes),
         timed_out=any(one.timed_out for one in outcomes),
         junit=None,
     )

@@ -7,8 +7,11 @@ from codeconvoy.orchestrator.views.gate import NAMES_SHOWN, describe_run
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
+from codeconvoy.schemas.job.publication import last_check
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
+
+_FLAKY = "the check has failed and then passed on the same files"
 
 
 def gate_changes(job: JobState, before: GateState | None, after: GateState | None) -> Iterator[str]:
@@ -46,8 +49,7 @@ def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
     job, gate = view.job, view.observed.gate
     if job.tally.failed_checks:
         yield "gate", f"sent back {counted(job.tally.failed_checks, 'proposal')} that broke the check"
-    if gate is not None and gate.flaky:
-        yield "flaky", describe_flaky(gate)
+    yield from _check_rows(job, gate)
     for state in view.left_in_queue:
         yield "queued", f"{plain(label_of(state))}: convoy task rescue {state.task.task_id[:SHORT_ID]}"
     if (published := job.published) is None:
@@ -63,6 +65,21 @@ def gate_summary(view: JobView) -> Iterator[tuple[str, str]]:
         yield "checked", f"commit {published.job_commit[:12]}; the later ones came after this job's check"
 
 
+def _check_rows(job: JobState, gate: GateState | None) -> Iterator[tuple[str, str]]:
+    """Yield the reasons to doubt a pass of the check."""
+    checked = last_check(job)
+    if gate is not None and gate.flaky:
+        yield "flaky", describe_flaky(gate)
+    elif checked is not None and checked.earlier_failure:
+        yield "flaky", f"{_FLAKY}: {plain(checked.earlier_failure)}"
+    if checked is None or not checked.passed:
+        return
+    if job.spec is not None and not job.spec.fresh_check:
+        yield "check", "passed, but perhaps only with caches, since fresh_check is off"
+    if checked.is_remembered:
+        yield "check", "remembered from an earlier run on the same files"
+
+
 def describe_red(gate: GateState) -> str:
     """Name the change that fails the check, with the last line of the output."""
     last_line = plain(gate.red_output).strip().rpartition("\n")[2]
@@ -72,4 +89,4 @@ def describe_red(gate: GateState) -> str:
 def describe_flaky(gate: GateState) -> str:
     """Count the checks that have passed on a second run, and name their tests."""
     tests = f": {plain(first_names(gate.flaky_tests, NAMES_SHOWN))}" if gate.flaky_tests else ""
-    return f"the check has failed and then passed on the same files, {counted(gate.flaky, 'time')}{tests}"
+    return f"{_FLAKY}, {counted(gate.flaky, 'time')}{tests}"

@@ -5,17 +5,27 @@ a pass.
 """
 
 import asyncio
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 
 from codeconvoy.schemas.errors import AgentError
-from codeconvoy.schemas.results import Tested
+from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
-from codeconvoy.workers.tasks.checks.comparison import FAILED, REGRESSED, compare, result_of
 from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, failure_of, failure_of_prepare
 from codeconvoy.workers.tasks.checks.whole_check import run_check
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    """One run of the check. If it could not be made, it has neither passed nor failed."""
+
+    has_passed: bool = False
+    failure: str = ""
+    """The output, with the cause as its last line."""
+    has_prepared: bool = False
+    earlier_failure: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,33 +35,47 @@ class AgentCheck:
     commands: SnapshotCommands
     seconds: float
     """The time limit of one run."""
+    warn: Callable[[str], None] = lambda warning: None
+    """Receives the lines for the job's summary."""
 
     async def failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> str:
         """Return the output of the check if it fails because of these edits; else nothing.
 
         That takes a failure before and one after a pass without them: neither a flaky run nor an outage can
-        cause all three. The last line is the cause.
+        cause all three. Only the first may use caches, which can be outdated. The last line is the cause.
         """
         if not self.commands.setup.check or not edits:
             return ""
-
-        async def unedited() -> SnapshotTree:
-            return tree
-
         edited = with_edits(tree, edits)
-        if (await compare(self._run, edited, [unedited])).outcome != REGRESSED:
+        first = await self._run(edited, Reuse.SAME_TREE)
+        if not first.failure:
             return ""
-        again = await self._run(edited)
-        return again.detail if again.outcome == FAILED else ""
+        is_fresh = self.commands.setup.fresh_check or first.has_prepared
+        if not (await self._run(tree, Reuse.NONE, is_fresh)).has_passed:
+            return ""
+        again = await self._run(edited, Reuse.NONE, is_fresh)
+        if again.has_passed and not again.earlier_failure:
+            cause = first.failure.rpartition("\n")[2]
+            self.warn(
+                f"the check has failed and then passed, so it is flaky or a cache was outdated: {cause}"
+            )
+        return again.failure
 
-    async def _run(self, tree: SnapshotTree) -> Tested:
-        reuse = Reuse.SAME_INPUTS if tree.edited else Reuse.NONE  # blame needs a fresh run
+    async def _run(self, tree: SnapshotTree, reuse: Reuse, is_fresh: bool = False) -> _Run:
+        commands = replace(self.commands, is_fresh=is_fresh)
         try:
-            run = await run_check(self.commands, tree, self.seconds, reuse, stops_early=True)
+            run = await run_check(commands, tree, self.seconds, reuse, stops_early=True)
+        except DownloadFailed:  # the gate, or the job's last check, tries again later
+            return _Run()
         except AgentError as error:  # the edits may name a dependency that can't be installed
             if error.retryable:
                 raise
-            return Tested(outcome=FAILED, detail=failure_of_prepare(error))
-        if (result := result_of(run)).outcome != FAILED:
-            return result
-        return Tested(outcome=FAILED, detail=await asyncio.to_thread(failure_of, run))
+            return _Run(failure=failure_of_prepare(error), has_prepared=True)
+        if run.sandbox == "none":
+            return _Run()
+        if run.earlier_failure:
+            self.warn(
+                f"the check is flaky: it has failed and then passed on the same files: {run.earlier_failure}"
+            )
+        failure = await asyncio.to_thread(failure_of, run) if run.exit_code else ""
+        return _Run(not run.exit_code, failure, run.has_prepared, run.earlier_failure)

@@ -68,7 +68,7 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
         view = await tools.workspaces.view(task.workspace)
         report = view.base.gate.check_report if view and view.base.gate else ""
         commands = runs.commands.with_setup(check=view.base.check if view else "", check_report=report)
-        check = AgentCheck(commands, task.deadline_seconds / CHECK_SHARE)
+        check = AgentCheck(commands, task.deadline_seconds / CHECK_SHARE, runs.warnings.append)
         hooks = runs.hooks(lambda path: not outside_of(task, work, [path]))
         began = None if draft else await read_earlier_start(tools.records, task)
         first = EditRound(tools, run, work, check, began, hooks=hooks)

@@ -87,7 +87,9 @@ class AgentRuns:
 
     def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
         self.tools, self.task = tools, task
-        self.commands = SnapshotCommands(tools.preparations, CheckSetup.of_task(task), log)
+        self.commands = SnapshotCommands(
+            tools.preparations, CheckSetup.of_task(task), log, job_id=task.job_id
+        )
         self.warnings: list[str] = []
         """The requests that the agent's sandbox has refused, and hooks that could not run."""
 

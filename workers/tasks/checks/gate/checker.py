@@ -11,6 +11,7 @@ from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.gate_records import CheckOutcome
 from codeconvoy.schemas.job.gate import gate_task
 from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
@@ -52,6 +53,10 @@ class CheckRequest:
     reuse: Reuse = Reuse.NONE
     stops_early: bool = False
     """The first command that fails stops the others."""
+    is_fresh: bool = False
+    """Reuse nothing but downloads."""
+    job_id: str = ""
+    """The job for which the head is checked. A prefix is checked for the job of its last proposal."""
 
 
 class Checker(Protocol):
@@ -92,7 +97,10 @@ class SandboxChecker(Checker):
         command = setup.recheck if request.arguments else setup.check
         below = await self.snapshots.read(head.name, head.changes)
         tree = await asyncio.to_thread(with_prefix, below, request.stack, request.prefix, request.unedited)
-        commands = SnapshotCommands(self.preparations, setup, request.log or CommandLog())
+        job_id = request.stack.items[request.prefix - 1].entry.job_id if request.prefix else request.job_id
+        commands = SnapshotCommands(
+            self.preparations, setup, request.log or CommandLog(), job_id=job_id, is_fresh=request.is_fresh
+        )
         try:
             ended = await (
                 commands.run(command, tree, request.seconds, arguments=request.arguments)
@@ -104,7 +112,12 @@ class SandboxChecker(Checker):
         except AgentError as error:
             if error.retryable:
                 raise
-            return CheckRun(CheckOutcome.NOT_STARTED, failure_of_prepare(error), exit_code=-1)
+            failed = CheckRun(
+                CheckOutcome.NOT_STARTED, failure_of_prepare(error), exit_code=-1, has_prepared=True
+            )
+            if isinstance(error, DownloadFailed) and not request.prefix:  # an outage makes no head red
+                raise Unavailable("A download", failed.cause, "It is retried") from error
+            return failed
         output = output_of(ended) or "no output"
         if ended.failed_service is not None:
             if not request.prefix:  # a red head would let proposals land unchecked
@@ -125,7 +138,9 @@ class SandboxChecker(Checker):
             seconds=ended.seconds,
             is_remembered=ended.is_remembered,
             has_older_pass=ended.has_older_pass,
-            is_inferred=ended.is_inferred,
+            is_fresh=ended.is_fresh,
+            has_prepared=ended.has_prepared,
+            earlier_failure=ended.earlier_failure,
             is_incomplete=ended.is_incomplete,
         )
         if ended.junit is None or not ended.junit.tests:

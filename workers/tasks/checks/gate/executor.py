@@ -62,7 +62,7 @@ class GateTasks(Executor):
 
     async def _check(self, task: Task, head: WorkspaceView) -> Proposed:
         async with self.outputs.recording(task) if self.outputs else nullcontext() as log:
-            checked = await self.gate.check_head(head, task.after, task.deadline_seconds * 2 / 3, log)
+            checked = await self.gate.check_head(head, task, log)
         return Proposed(
             snapshot=checked.snapshot,
             terms=task.terms,

@@ -18,6 +18,7 @@ from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.gate_records import Basis, CheckFailed, CheckOutcome, GateSettings, HeadChecked
 from codeconvoy.schemas.proposals import ProposalRecord
 from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
@@ -47,8 +48,6 @@ from codeconvoy.workers.tasks.run_while import run_while
 
 BATCH_SIZE = 8
 """The most proposals in a stack, unless more checks than that run at once."""
-MAX_INFERRED_SECONDS = 600.0
-"""After this time without a green batch, all commands of a check run again, so that the branch moves."""
 MAX_REMEMBERED = 64
 """Workspaces whose runs a worker remembers."""
 
@@ -103,27 +102,36 @@ class Gate:
                 return head
             await asyncio.sleep(seconds)
 
-    async def check_head(
-        self, head: WorkspaceView, change: int, seconds: float, log: CommandLog | None = None
-    ) -> Checked:
-        """Check the head within `seconds`, unless `green` includes `change`."""
-        green, clock = head.gate.green, asyncio.get_running_loop().time
-        if green is not None and green >= change and head.gate.is_green_at(green):
+    async def check_head(self, head: WorkspaceView, task: Task, log: CommandLog | None = None) -> Checked:
+        """Run a job's last check, unless its changes have passed the gate in the way that it asks for."""
+        work, green, clock = task.work, head.gate.green, asyncio.get_running_loop().time
+        assert isinstance(work, CheckWork)
+        is_green = green is not None and green >= task.after and head.gate.is_green_at(green)
+        if (
+            green is not None
+            and is_green
+            and work.has_changes
+            and (head.gate.fresh == green or not work.is_fresh)
+        ):
             if log is not None:
                 log.note(f"[not run again: snapshot {green} has passed the gate]")
             return Checked(
                 snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
             )
+        seconds = task.deadline_seconds * 2 / 3
         runs: list[CheckRun] = []
         stack, ends, took = Stack.on(self._workspaces, head), clock() + seconds, 0.0
         while judge_head(Evidence([runs], is_flaky=head.gate.flaky > 0)) is None and clock() + took < ends:
             begun = clock()
             reuse = Reuse.SAME_TREE if not runs and head.gate.red is None else Reuse.NONE
-            request = CheckRequest(stack, 0, min(_settings(head).seconds, ends - begun), log=log, reuse=reuse)
+            limit = min(_settings(head).seconds, ends - begun)
+            request = CheckRequest(
+                stack, 0, limit, log=log, reuse=reuse, is_fresh=work.is_fresh, job_id=task.job_id
+            )
             runs.append(await self._checks.run(request, self._step_id(head), runs))
             took = clock() - begun
         last = runs[-1]
-        await self._record_head(head, last.has_passed, last.output)
+        await self._record_head(head, last.has_passed, last.output, last.is_fresh)
         return Checked(
             snapshot=head.changes,
             passed=last.has_passed,
@@ -131,6 +139,7 @@ class Gate:
             exit_code=last.exit_code,
             detail=last.output,
             reason="" if last.has_passed else last.cause,
+            is_remembered=last.is_remembered,
         )
 
     async def record_pass(self, head: WorkspaceView, seconds: float) -> None:
@@ -145,10 +154,16 @@ class Gate:
         """Record that a snapshot has failed a run outside the gate."""
         await self._record_head(head, has_passed=False, output=self._checks.clean(output))
 
-    async def _record_head(self, head: WorkspaceView, has_passed: bool, output: str = "") -> None:
+    async def _record_head(
+        self, head: WorkspaceView, has_passed: bool, output: str = "", is_fresh: bool = False
+    ) -> None:
         """Record that the head is green or red, unless that is known."""
-        if not (head.gate.is_green_at(head.changes) if has_passed else head.gate.red == head.changes):
-            checked = HeadChecked(head=head.changes, passed=has_passed, output="" if has_passed else output)
+        gate, is_fresh = head.gate, is_fresh and has_passed
+        is_known = gate.is_green_at(head.changes) if has_passed else gate.red == head.changes
+        if not is_known or (is_fresh and gate.fresh != head.changes):
+            checked = HeadChecked(
+                head=head.changes, passed=has_passed, output="" if has_passed else output, is_fresh=is_fresh
+            )
             await self._checks.write(head.name, checked)
 
     async def _step(self, head: WorkspaceView) -> None:
@@ -159,10 +174,11 @@ class Gate:
         memory = await self._memory_of(stack)
         while True:
             evidence = self._evidence(stack, memory)
-            is_green = judge_head(evidence)
-            if is_green is not None and not (is_green and evidence.whole_runs(0)[-1].is_inferred):
-                await self._record_head(head, is_green, evidence.whole_runs(0)[-1].output)
-                head = replace(head, gate=after_check(head.gate, head.changes, has_passed=is_green))
+            if (is_green := judge_head(evidence)) is not None:
+                last = evidence.whole_runs(0)[-1]
+                await self._record_head(head, is_green, last.output, last.is_fresh)
+                gate = after_check(head.gate, head.changes, has_passed=is_green, is_fresh=last.is_fresh)
+                head = replace(head, gate=gate)
             match next_move(evidence):
                 case LandBatch(size=size, basis=basis):
                     # The finder has seen the whole stack, but perhaps not this part of it.
@@ -192,16 +208,14 @@ class Gate:
 
     async def _land(self, stack: Stack, memory: CheckMemory, size: int, basis: Basis) -> None:
         """Land a batch, unless a proposal has to go back first because it weakens tests."""
+        is_fresh = any(run.has_passed and run.is_fresh and not run.tests for run in memory.runs_on(size))
+        stack = replace(stack, is_fresh=is_fresh)
         records, is_current = stack.batch(size, basis), partial(self._is_current, stack, size)
         if self._snapshots is not None:
             inspection = Inspection(self._snapshots, self._checks, stack, memory, self._step_id(stack.head))
             records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
         if await is_current():
             await self._write(records)
-            if basis is not Basis.INFERRED:
-                memory.inferred_since = None
-            elif memory.inferred_since is None:
-                memory.inferred_since = asyncio.get_running_loop().time()
 
     async def _memory_of(self, stack: Stack) -> CheckMemory:
         head = stack.head
@@ -238,18 +252,17 @@ class Gate:
         order = memory.moves = memory.moves + 1
         # Only a whole report can be compared with that of a red head.
         is_red = stack.head.gate.red is not None or bool(latest_failures(memory.runs_on(0)))
-        is_overdue = (
-            memory.inferred_since is not None and clock() - memory.inferred_since > MAX_INFERRED_SECONDS
-        )
-        # Until a snapshot is green, a job's end publishes all that has landed.
-        may_infer = stack.head.gate.green is not None and not (is_red or is_overdue)
-        reuse = Reuse.SAME_INPUTS if may_infer else Reuse.SAME_TREE
+        # The runs for blame may differ only in the change: if one has installed, all do.
+        failures = (run for runs in memory.runs.values() for run in latest_failures(runs))
+        is_fresh = _settings(stack.head).fresh_check or any(run.has_prepared for run in failures)
 
         async def run(prefix: int) -> None:
             seconds, begun = memory.time_limit(prefix, limit), clock()
-            request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments)
-            if prefix:  # the head is run for blame, which needs a fresh run
-                request = replace(request, reuse=reuse, stops_early=not is_red)
+            request = CheckRequest(stack, prefix, seconds, move.tests, arguments=arguments, is_fresh=is_fresh)
+            if prefix:
+                request = replace(request, reuse=Reuse.SAME_TREE, stops_early=not is_red)
+            else:  # the head is run for blame, so no earlier pass counts
+                request = replace(request, job_id=stack.items[0].entry.job_id)
             ended = await self._checks.run(request, step, memory.runs_on(prefix))
             is_cut_short = ended.outcome is CheckOutcome.TIMED_OUT and seconds < limit
             # Once this prefix is the head, an older pass must not count as a run after the failure.

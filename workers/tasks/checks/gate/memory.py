@@ -39,8 +39,6 @@ class CheckMemory:
     """The duration of the latest one."""
     stacked: tuple[QueueEntry, ...] = ()
     """The proposals of the latest stack."""
-    inferred_since: float | None = None
-    """When the first of the batches landed that are not green because commands were left out."""
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
         """Follow the head through the changes that have landed, and forget trees outside the new stack."""

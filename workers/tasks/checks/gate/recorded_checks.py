@@ -69,6 +69,8 @@ class RecordedChecks:
         self, begun: CheckBegun, run: CheckRun, earlier: Sequence[CheckRun], seconds: float
     ) -> CheckEnded:
         failures = latest_failures([one for one in earlier if not (one.tests or one.is_cut_short)])
+        if not failures and run.earlier_failure:
+            failures = [CheckRun(CheckOutcome.FAILED, self.clean(run.earlier_failure))]
         is_flaky = run.has_passed and not run.tests and bool(failures)
         shown = failures[-1] if is_flaky else run
         return CheckEnded(

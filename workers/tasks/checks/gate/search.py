@@ -46,8 +46,12 @@ class CheckRun:
     """No command was run: each has passed before."""
     has_older_pass: bool = False
     """At least one command was not run again."""
-    is_inferred: bool = False
-    """A command was left out because it has passed on another tree. Such a pass makes no tree green."""
+    is_fresh: bool = False
+    """The run has reused nothing but downloads."""
+    has_prepared: bool = False
+    """`prepare` has run for it."""
+    earlier_failure: str = ""
+    """The cause of a failure on the same files, which may have been seen outside of the gate."""
     is_incomplete: bool = False
     """A failure has stopped other commands, which might have failed too."""
 
@@ -149,9 +153,8 @@ def next_move(evidence: Evidence) -> RunChecks | LandBatch | BlameFirst:
     runs = [(prefix, run) for prefix in range(1, evidence.size + 1) for run in evidence.whole_runs(prefix)]
     if not runs:
         return RunChecks((*_spread(0, evidence.size, evidence.width - 1), evidence.size))
-    if passed := [(prefix, run) for prefix, run in runs if run.has_passed]:
-        prefix, run = passed[-1]
-        return LandBatch(prefix, Basis.INFERRED if run.is_inferred else Basis.PASSED)
+    if passed := [prefix for prefix, run in runs if run.has_passed]:
+        return LandBatch(passed[-1])
     is_green, head = judge_head(evidence), evidence.whole_runs(0)
     if is_green:
         return _find_culprit(evidence, runs[0][0])

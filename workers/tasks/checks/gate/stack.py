@@ -61,6 +61,8 @@ class Stack(Workspaces):
     landed: tuple[Change, ...] = ()
     blobs: Mapping[str, bytes] = field(default_factory=dict)
     """The contents that the stacked proposals bring, by blob id."""
+    is_fresh: bool = False
+    """The prefix that is about to land has passed a run without caches."""
 
     @classmethod
     def on(cls, below: Workspaces, head: WorkspaceView) -> "Stack":
@@ -94,7 +96,15 @@ class Stack(Workspaces):
         )
         return [
             item.dequeued(
-                Stamp(head=head, batch=batch, position=n, size=size, basis=basis, merged=item.merged)
+                Stamp(
+                    head=head,
+                    batch=batch,
+                    position=n,
+                    size=size,
+                    basis=basis,
+                    merged=item.merged,
+                    is_fresh=self.is_fresh,
+                )
             )
             for n, item in enumerate(items, 1)
         ]

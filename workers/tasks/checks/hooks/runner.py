@@ -16,6 +16,7 @@ from codeconvoy.schemas.globs import matches
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.results import Checked
+from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange
@@ -138,6 +139,8 @@ class HookRunner:
         except AgentError as error:
             if error.retryable:
                 raise
+            if isinstance(error, DownloadFailed):  # the control run would find its results in the cache
+                return HookResult(obstacle=f"a download failed ({error.cause})")
             return HookResult(
                 refusal=error.reason.replace(f"{manager.install!r} has", "their installation has")
             )

@@ -90,7 +90,10 @@ def _judge(outcome: CommandOutcome, tree: SnapshotTree, setup: CheckSetup, secon
     if outcome.sandbox == "none":
         return checked(executed=False, reason=f"there is no sandbox: {output}", remedy="See `convoy doctor`")
     if code == 0:
-        return checked(executed=True, reason="the check passes" if setup.check else "prepare succeeds")
+        reason = "the check passes" if setup.check else "prepare succeeds"
+        if outcome.is_remembered and setup.check:
+            reason += " (remembered from a run of the last hour)"
+        return checked(executed=True, reason=reason, is_remembered=outcome.is_remembered)
     if outcome.timed_out:
         reason = f"the check starts; it was stopped after {seconds:.0f} s, without a result"
         return checked(executed=True, reason=reason)

@@ -1,16 +1,13 @@
 """What the gate may conclude from a pass that it has not made itself."""
 
-import asyncio
+import pytest
 
-from codeconvoy.schemas.gate_records import CheckOutcome
+from codeconvoy.schemas.gate_records import CheckOutcome, GateConfigured, GateSettings
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
-from codeconvoy.workers.tasks.checks.gate import gate
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
 from tests.support.gate_world import GateWorld, report_of
-from tests.support.task_world import NAME
 
 REMEMBERED = CheckRun(CheckOutcome.PASSED, "ok", is_remembered=True, has_older_pass=True)
-INFERRED = CheckRun(CheckOutcome.PASSED, "ok", has_older_pass=True, is_inferred=True)
 
 
 def test_a_remembered_pass_is_green_and_no_run_but_blame_gets_a_fresh_one() -> None:
@@ -30,42 +27,63 @@ def test_a_remembered_pass_is_green_and_no_run_but_blame_gets_a_fresh_one() -> N
     assert world.state.runs == 3
 
 
-def inferring_world(files=None) -> GateWorld:
-    world = GateWorld(files or {"a": b""})
-
-    async def infer(request):
-        return INFERRED if request.reuse is Reuse.SAME_INPUTS else None
-
-    world.interfere = infer
-    return world
+def configure(world: GateWorld, *, fresh_check: bool) -> None:
+    settings = GateSettings(seconds=100, fresh_check=fresh_check)
+    world.log.add(world.record(GateConfigured(settings=settings), ""))
 
 
-def test_a_batch_for_which_a_command_was_left_out_is_not_green() -> None:
-    world = inferring_world()
-    for name, content in (("unseen", b"broken"), ("next", b"fine")):
-        world.queue(name, {name: content})
-        world.drain()
-    assert (world.log.workspace.changes, world.state.green) == (2, 0)
-    final = asyncio.run(world.gate.check_head(asyncio.run(world.log.view(NAME)), 2, 100))
-    assert (final.passed, world.state.green, world.state.red) == (False, 0, 2)
-
-
-def test_all_commands_run_again_if_green_has_long_stayed_behind(monkeypatch) -> None:
-    monkeypatch.setattr(gate, "MAX_INFERRED_SECONDS", -1)
-    world, greens = inferring_world(), []
-    for name in "bcd":
-        world.queue(name, {name: b"fine"})
-        world.drain()
-        greens.append(world.state.green)
-    assert greens == [0, 2, 2]
-
-
-def test_no_command_is_left_out_before_the_first_green_snapshot() -> None:
-    """Until then, a job that is cancelled publishes all that has landed."""
-    world = inferring_world({"a": b"broken"})
-    world.queue("repair", {"a": b"fine"})
+def test_the_run_of_the_last_batch_is_the_jobs_last_check() -> None:
+    world = GateWorld({"a": b""})
+    configure(world, fresh_check=True)
+    world.queue("sound", {"b": b"fine"})
     world.drain()
-    assert world.state.green == 1
+    assert world.last_check(is_fresh=True).passed
+    assert [one.is_fresh for one in world.requests] == [True]
+
+
+def test_a_job_without_changes_does_not_rely_on_an_earlier_jobs_pass() -> None:
+    world = GateWorld({"a": b""})
+    assert world.last_check(is_fresh=True).passed and world.state.fresh == 0
+
+    async def has_expired(request):
+        return CheckRun(CheckOutcome.FAILED, "expired")
+
+    world.interfere = has_expired
+    assert not world.last_check(is_fresh=True, has_changes=False).passed
+
+
+@pytest.mark.parametrize(("is_fresh", "runs"), [(True, [False, True]), (False, [False])])
+def test_a_pass_with_caches_ends_only_a_job_that_allows_them(is_fresh: bool, runs: list[bool]) -> None:
+    world = GateWorld({"a": b""})
+    world.queue("sound", {"b": b"fine"})
+    world.drain()
+    assert world.last_check(is_fresh=is_fresh).passed
+    assert [one.is_fresh for one in world.requests] == runs
+
+
+def test_if_prepare_has_run_for_a_change_it_runs_for_the_head() -> None:
+    world = GateWorld({"a": b""})
+
+    async def index_is_down(request):
+        if request.prefix or request.is_fresh:
+            return CheckRun(CheckOutcome.NOT_STARTED, "no index", has_prepared=True)
+
+    world.interfere = index_is_down
+    world.queue("innocent", {"b": b"fine"})
+    world.drain()
+    assert not world.blamed()
+
+
+def test_a_failure_outside_of_the_gate_makes_its_pass_flaky() -> None:
+    world = GateWorld({"a": b""})
+
+    async def has_failed_after_the_turn(request):
+        return CheckRun(CheckOutcome.PASSED, earlier_failure="test_retry failed")
+
+    world.interfere = has_failed_after_the_turn
+    world.queue("sound", {"b": b"fine"})
+    world.drain()
+    assert (world.state.green, world.state.flaky) == (1, 1)
 
 
 def test_a_run_that_was_stopped_early_does_not_show_that_a_change_is_no_worse() -> None:

@@ -46,7 +46,9 @@ class Agent:
 
     async def start(self, script: str, environment: Mapping[str, str] | None = None) -> Session:
         command = ["/bin/sh", "-c", script]
-        return await self.sandbox.start(command, environment, read_only=self.checkout.tree.shared)
+        return await self.sandbox.start(
+            command, environment, read_only=self.checkout.tree.shared, has_input=True
+        )
 
     async def run(self, script: str) -> list[bytes]:
         """The lines that a script prints."""

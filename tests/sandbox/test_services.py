@@ -43,6 +43,13 @@ def output(command, services):
     return outcome.output_tail.decode().strip()
 
 
+def test_the_input_of_a_service_is_no_pipe():
+    service = ServiceSpec(
+        start="stat -L -c %F /dev/stdin > /tmp/input; sleep 600", ready="test -s /tmp/input"
+    )
+    assert output("cat /tmp/input", {"probe": service}) == "character special file"
+
+
 @pytest.mark.postgres
 def test_each_sandbox_has_a_postgres_of_its_own_on_the_same_port():
     service = ServiceSpec(variables={"POSTGRES_USER": "o'brien", "POSTGRES_DB": 'my "shop"'})

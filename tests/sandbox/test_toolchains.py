@@ -201,6 +201,13 @@ def test_nothing_of_the_hosts_proc_is_writable(project):
     assert project.check(f"{find} 2>/dev/null; true") == ""
 
 
+def test_the_input_of_prepare_and_of_the_check_is_no_pipe(project):
+    probe = "stat -L -c %F /dev/stdin"
+    assert project.check(f"cat ~/input; {probe}", f"{probe} > ~/input").splitlines() == 2 * [
+        "character special file"
+    ]
+
+
 def test_the_standard_streams_can_be_opened_by_name(project):
     assert project.check("cat /dev/stdin && echo out > /dev/stdout && echo err > /dev/stderr") == "out\nerr"
 

@@ -204,7 +204,7 @@ class Story:
                 activities=None,
                 conflicts=conflicts,
             )
-            run.shell = await sandbox.start(["sh"])
+            run.shell = await sandbox.start(["sh"], has_input=True)
             run.statuses = run.shell.lines()
             run.play = lambda *turn: self._take_turn(agent, *turn)
             tools = SimpleNamespace(

@@ -232,6 +232,7 @@ class AgentRun:
             {**self.variables, **start.environment},
             read_only=(*program.read_only, *self.checkout.tree.shared),
             directory=self.task.directory,
+            has_input=bool(start.stdin) or program.preset.listens,
         )
         turn = AgentTurn(
             preset=program.preset,

@@ -33,7 +33,6 @@ class CommandLog:
     async def record(self, command: str, session: Session, keep: int) -> tuple[int, bytes]:
         """Log a started command until it ends. Return its exit status and last lines, up to `keep` bytes."""
         self.note(f"$ {command}")
-        session.close_stdin()
         tail = bytearray()
         async for chunk in session.chunks():
             self.write(chunk)

@@ -119,6 +119,7 @@ class _Command:
     directory: str = ""
     stdio: Stdio | None = None
     is_beside: bool = False
+    has_input: bool = True
 
 
 class Sandbox:
@@ -224,6 +225,7 @@ class Sandbox:
         stderr: int = asyncio.subprocess.PIPE,
         directory: str = "",
         stdio: Stdio | None = None,
+        has_input: bool = False,
     ) -> Session:
         """Start a program in the checkout. The one before must have ended.
 
@@ -234,6 +236,8 @@ class Sandbox:
             stderr: where it goes: by default to `Session.errors`.
             directory: the folder of the checkout that the program starts in; empty: the top.
             stdio: used in place of the session's pipes, such as the terminal of `convoy shell`.
+            has_input: stdin is a pipe for `Session.write`. Otherwise it is /dev/null, since programs such as
+                ripgrep read even an empty pipe in place of the files.
 
         Raises:
             Unlimited: one of the limits can't be set here, and must be.
@@ -243,11 +247,11 @@ class Sandbox:
             self._session.close()
         await self._add_user_files()
         given = environment_of(self._stage, self.toolchains, environment or {})
+        command = _Command(argv, given, stderr, directory=directory, stdio=stdio, has_input=has_input)
         if self._program is None:
-            return await self._launch(_Command(argv, given, stderr, directory=directory, stdio=stdio))
+            return await self._launch(command)
         variables = {name: value for name, value in self.variables.items() if name not in (environment or {})}
-        command = _Command(argv, given, stderr, read_only, directory=directory, stdio=stdio)
-        return await self._launch_walled(command, variables)
+        return await self._launch_walled(replace(command, read_only=read_only), variables)
 
     async def start_beside(
         self, argv: Sequence[str], variables: Mapping[str, str], *, read_only: Sequence[str], directory: str
@@ -303,7 +307,8 @@ class Sandbox:
         """Start the launcher, and wait until it has started the command."""
         spaces = self._made.spaces if isinstance(self._made, Namespaces) else ()
         output, stdout = await PipeEnd.open()
-        stdio = command.stdio or (asyncio.subprocess.PIPE, stdout, command.stderr)
+        stdin = asyncio.subprocess.PIPE if command.has_input else asyncio.subprocess.DEVNULL
+        stdio = command.stdio or (stdin, stdout, command.stderr)
         reading, writing = os.pipe()
         with os.fdopen(reading, "rb") as reports:
             try:

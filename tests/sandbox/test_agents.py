@@ -72,7 +72,7 @@ HOSTILE: dict[str, tuple[str, dict[str, bytes | None], set[str]]] = {
     "deletes .git": ("rm -rf .git", {}, set()),
     "makes .git a link that leads out": ("rm -rf .git; ln -s /tmp .git", {}, set()),
     "commits and deletes the branch": (
-        "git checkout -qb other; echo 2 > a.py; git commit -qam x; git branch -qD main; git gc -q",
+        "git checkout -qb other; echo 2 > a.py; git commit -qam x; git branch -qD convoy-work; git gc -q",
         {"a.py": b"2\n"},
         set(),
     ),

@@ -1,4 +1,4 @@
-"""Finds the branches that a ref is compared with: the default branch, and the ref's upstream."""
+"""Finds the branches that a job's work is compared with: its ref, the ref's upstream, and the default one."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -37,7 +37,7 @@ def find_base_branches(source: Source, branch: str) -> BaseBranches:
     )
     default = next(filter(None, declared.values()), "") or next(usual, "")
     defaults = {name: f"{REMOTES}{name}/{declared[name] or default}" for name in remotes}
-    tips = _tips(repo, (HEADS + default, *defaults.values(), upstream))
+    tips = _tips(repo, (HEADS + default, HEADS + branch, *defaults.values(), upstream))
     heads = {f"{REMOTES}{name}/HEAD": ref for name, ref in defaults.items() if declared[name]}
     return BaseBranches(tips, heads, upstream if upstream in tips else "")
 

@@ -15,6 +15,7 @@ from codeconvoy.workers.isolation.checkouts.git_directory import (
     detached_at,
 )
 from codeconvoy.workers.isolation.checkouts.listing import Listing
+from codeconvoy.workers.isolation.checkouts.shared_objects import WORK_BRANCH
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles
 from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS
@@ -74,8 +75,11 @@ def _unusable_git_state(work: CheckoutFiles) -> dict[str, str]:
         for path, commit in work.index.moved_submodules().items()
     }
     with Directory(work.path) as directory:
-        if detached_at(directory, work.tree.history) not in ("", work.commit):
-            found[".git/HEAD"] = "it is at an older commit or a base branch, which would undo later work"
+        if detached_at(directory, work.tree.history, work.commit) not in ("", work.commit):
+            found[".git/HEAD"] = (
+                "it is at an older commit or a base branch, which would undo later work: "
+                f"bring your edits to the branch {WORK_BRANCH}"
+            )
     return found
 
 

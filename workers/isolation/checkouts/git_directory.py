@@ -99,10 +99,11 @@ def make_submodule(
     directory.write(f"{path}/.git", os.fsencode(f"gitdir: {root}{submodule.git_directory}\n"))
 
 
-def detached_at(directory: Directory, history: History) -> str:
+def detached_at(directory: Directory, history: History, snapshot: str) -> str:
     """Return the commit of the history for which a program has left its branch; else empty.
 
-    HEAD is detached at that commit, as during `git bisect`, or it is on a base branch or builds on one.
+    HEAD is detached at that commit, as during `git bisect`, or it is on a base branch or builds on one
+    that lacks the commit of the checkout's `snapshot`.
     """
     head = _commit_at(directory, ".git/HEAD")
     if _COMMIT.fullmatch(head) and head in history.store.repo:
@@ -111,7 +112,7 @@ def detached_at(directory: Directory, history: History) -> str:
         return ""
     forks = held_commits(directory, OwnObjects(directory, history.store.repo))
     known = [commit for commit in forks if commit in history.store.repo]
-    if any(contains(history.store.repo, commit, history.store.first) for commit in known):
+    if any(contains(history.store.repo, commit, snapshot) for commit in known):
         return ""
     # The branches may have moved since, so their tips are taken from the checkout.
     shown = os.fsdecode(directory.read(".git/packed-refs", _MAX_REFS_BYTES) or b"")

@@ -65,7 +65,7 @@ class Mover:
         work = self._work
         with Directory(work.path) as directory:
             # The old files would be taken for edits, and the way back would drop the changes of others.
-            if not with_markers and detached_at(directory, work.tree.history):
+            if not with_markers and detached_at(directory, work.tree.history, work.commit):
                 return Moved(work.tree.number)
         for _ in range(_ATTEMPTS):
             moved = await self._try_to_move(number, with_markers=with_markers)

@@ -22,7 +22,7 @@ from codeconvoy.workers.isolation.checkouts.file_table import FileTable, is_subm
 from codeconvoy.workers.isolation.checkouts.layers import Layers
 from codeconvoy.workers.isolation.checkouts.lfs import LfsContents, Pointer
 from codeconvoy.workers.isolation.checkouts.names import can_write
-from codeconvoy.workers.isolation.checkouts.shared_objects import History, SharedObjects
+from codeconvoy.workers.isolation.checkouts.shared_objects import WORK_BRANCH, History, SharedObjects
 from codeconvoy.workers.isolation.checkouts.submodules import (
     FILE_NAME,
     Declared,
@@ -95,7 +95,6 @@ class WorkspaceRepositories:
         self.layers = _LAYERS.setdefault((parent, source.commit), Layers(parent))
         self.lfs = LfsContents()
         self._ref_branch = _branch_of(source, ref)
-        self._branch = HEADS + (self._ref_branch or _unused_name(source))
         self._submodules: dict[tuple[str, str], Submodule] = {}
 
     def new_contents(self) -> ContentFile:
@@ -122,15 +121,15 @@ class WorkspaceRepositories:
     def history(self, heads: tuple[str, ...]) -> History:
         """Return the history up to these commits, with the tags and base branches as they are now."""
         bases = self._copy_bases()
-        return History(self.store, heads, self.store.copy_tags(self.source.repo), self._branch, bases)
+        return History(self.store, heads, self.store.copy_tags(self.source.repo), HEADS + WORK_BRANCH, bases)
 
     def _copy_bases(self) -> BaseBranches:
         found = find_base_branches(self.source, self._ref_branch)
-        tips = {name: tip for name, tip in found.tips.items() if name != self._branch}
+        tips = {name: tip for name, tip in found.tips.items() if name != HEADS + WORK_BRANCH}
         try:
             return replace(found, tips={name: tip for name, tip in tips.items() if self._add(tip)})
         except BadInput as bad:  # most work does not look at them
-            logger.warning("checkouts lack the default branch and the upstream: %s", bad)
+            logger.warning("checkouts lack the user's branches: %s", bad)
             return BaseBranches()
 
     def submodules(self, files: FileTable) -> Submodules:
@@ -230,9 +229,3 @@ def _branch_of(source: Source, ref: str) -> str:
     name = HEADS + ref.removeprefix(HEADS)
     is_branch = is_normal(name) and pygit2.reference_is_valid_name(name) and name in source.repo.references
     return name.removeprefix(HEADS) if is_branch else ""
-
-
-def _unused_name(source: Source) -> str:
-    """Name the branch of checkouts whose ref is none. It must not hide a `main` with another commit."""
-    main = find_base_branches(source, "").tips.get(f"{HEADS}main", source.commit)
-    return "main" if main == source.commit else "work"

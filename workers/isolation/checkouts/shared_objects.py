@@ -18,6 +18,8 @@ from codeconvoy.workers.git.trees import GIT_MODES, files_of
 from codeconvoy.workers.isolation.checkouts.file_table import BaseFiles, FileTable
 from codeconvoy.workers.isolation.sandbox.content_file import ContentFile
 
+WORK_BRANCH = "convoy-work"
+"""The branch of every checkout. Under the name of a user's branch, `git diff main...HEAD` would be empty."""
 _BASES = weakref.WeakValueDictionary[str, BaseFiles]()
 """The files of each base commit, shared by all roles and workspaces of this process."""
 

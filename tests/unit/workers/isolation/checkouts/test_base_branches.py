@@ -1,4 +1,4 @@
-"""A checkout of a feature branch shows the default branch and the upstream, and no other branch."""
+"""A checkout shows the ref, its upstream and the default branch as the user has them, and no other branch."""
 
 import pytest
 
@@ -31,10 +31,36 @@ def test_comparisons_give_what_they_give_in_the_users_clone(clone, tmp_path):
     checkout = CheckoutWorld(tmp_path, clone, "feature").open()
     asked = "git diff main...HEAD; git diff origin/main; git log origin/HEAD; git diff @{upstream}"
     assert shell(checkout.path, asked) == shell(clone, asked)
-    shown = ["feature", "main", "origin/HEAD", "origin/feature", "origin/main"]
+    shown = ["convoy-work", "feature", "main", "origin/HEAD", "origin/feature", "origin/main"]
     assert shell(checkout.path, REFS).replace("origin\n", "origin/HEAD\n").split() == shown
     assert shell(checkout.path, "git fsck --strict --no-dangling; git remote") == ""
     assert "secret" not in git(checkout.path, "cat-file", "--batch-all-objects", "--batch")
+
+
+@pytest.mark.parametrize("ref", ["main", "feature"])
+def test_the_difference_from_the_ref_is_the_work_of_the_job(clone, tmp_path, ref):
+    place = CheckoutWorld(tmp_path, clone, ref)
+    checkout, asked = place.open(), f"git diff --name-only {ref}...HEAD"
+    place.world.edit({"landed": b"1\n"})
+    move(checkout, 1)
+    assert shell(checkout.path, asked) == "landed"
+    (checked := tmp_path / "checked").mkdir()
+    checkout.tree.with_file("queued", b"1\n").write(checked)
+    assert shell(checked, asked).split() == ["landed", "queued"]
+    assert git(checked, "rev-parse", ref) == git(clone, "rev-parse", ref)
+
+
+def test_an_agent_may_stay_on_the_users_branch_unless_that_undoes_landed_work(clone, tmp_path):
+    place = CheckoutWorld(tmp_path, clone, "main")
+    checkout = place.open("first")
+    as_agent(checkout, "git switch -q main; c mine")
+    assert (collect(checkout).left_out, list(edits(checkout))) == ({}, ["mine"])
+    place.world.edit({"landed": b"1\n"})
+    checkout = place.open()
+    as_agent(checkout, "git switch -q main; c mine")
+    assert "convoy-work" in collect(checkout).left_out[".git/HEAD"]
+    as_agent(checkout, "git merge -q convoy-work")
+    assert (collect(checkout).left_out, list(edits(checkout))) == ({}, ["mine"])
 
 
 def test_a_later_checkout_sees_what_was_fetched(clone, tmp_path):
@@ -59,7 +85,7 @@ def test_a_later_checkout_sees_what_was_fetched(clone, tmp_path):
             "HEAD",
             'a"#b feature main',
         ),
-        ("git remote remove origin", "feature~", "main work"),
+        ("git remote remove origin", "feature~", "main"),
         ("git remote remove origin; git branch -m main other", "feature", "feature"),
     ],
 )
@@ -67,7 +93,7 @@ def test_the_default_branch_is_found_without_a_remote_head(clone, tmp_path, scri
     shell(clone, script)
     (tmp_path / "checkout").mkdir()
     read_commit(str(clone), ref, tmp_path / "cache").write(tmp_path / "checkout")
-    assert shell(tmp_path / "checkout", REFS).split() == shown.split()
+    assert shell(tmp_path / "checkout", REFS).split() == sorted(["convoy-work", *shown.split()])
 
 
 @pytest.mark.parametrize(

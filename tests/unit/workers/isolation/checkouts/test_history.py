@@ -50,6 +50,7 @@ def test_a_checkout_has_what_a_clone_of_its_ref_has_and_no_more(repo, tmp_path, 
     git(tmp_path, "clone", "--no-local", "--single-branch", "--branch", ref, "source", "clone")
     if ref != "main":
         git(tmp_path / "clone", "fetch", "--update-shallow", "origin", "main:main")
+    git(tmp_path / "clone", "switch", "--create", "convoy-work")
     asked = "git log -p; git tag; git describe --always --dirty; git blame a; git branch; git fsck --strict"
     assert shell(checkout.path, asked) == shell(tmp_path / "clone", asked)
     assert objects(checkout.path) == objects(tmp_path / "clone")
@@ -143,7 +144,7 @@ def test_a_checkout_waits_while_its_program_looks_at_an_old_commit(repo, tmp_pat
     assert move(checkout, 1).snapshot == 0
     (named,) = left_out_patches(checkout, collect(checkout).left_out, 1000)
     assert (named.path, named.patch) == (".git/HEAD", b"")
-    shell(checkout.path, "git checkout --force main; git gc")
+    shell(checkout.path, "git checkout --force convoy-work; git gc")
     assert move(checkout, 1).snapshot == 1
     assert (edits(checkout), git(checkout.path, "status", "--short")) == ({}, "")
 
@@ -166,7 +167,7 @@ def test_a_work_tree_of_a_shallow_clone_is_published_from_its_own_head(repo, tmp
     shell(repo, SOURCES["work tree of a shallow clone"][0])
     base = commit(tmp_path / "source", {"a": b"on x\n"})
     place = CheckoutWorld(tmp_path, tmp_path / "source", "HEAD")
-    assert git(place.open().path, "branch", "--show-current") == "x"
+    assert git(place.open().path, "rev-parse", "x") == base
     place.world.edit({"a": b"work\n"})
     place.world.publish()
     assert git(tmp_path / "source", "rev-parse", "out~") == base

@@ -65,12 +65,12 @@ def test_a_symlink_that_becomes_a_file_beside_a_rename_stops_no_update(tmp_path:
     assert edits(checkout) == {"mine": b"mine\n"}
 
 
-@pytest.mark.parametrize("branch", ["main", "fix/topic"])
+@pytest.mark.parametrize("branch", ["convoy-work", "fix/topic"])
 def test_git_takes_nothing_of_others_back_after_a_program_has_committed(
     place: CheckoutWorld, branch: str
 ) -> None:
     checkout = place.open()
-    if branch != "main":
+    if branch != "convoy-work":
         git(checkout.path, "checkout", "-b", branch)
     (checkout.path / "a.py").write_bytes(MINE)
     (checkout.path / "mine").write_bytes(b"mine\n")
@@ -85,7 +85,7 @@ def test_git_takes_nothing_of_others_back_after_a_program_has_committed(
         git(checkout.path, "stash", "--include-untracked")
         git(checkout.path, "reset", "--hard")
         assert edits(checkout) == {"a.py": MINE + text.removeprefix(TEXT), "mine": b"mine\n"}
-    git(checkout.path, "checkout", "main")
+    git(checkout.path, "checkout", "convoy-work")
     git(checkout.path, "merge", branch)
     assert edits(checkout) == {"a.py": MINE + b"more\n", "mine": b"mine\n"}
 
@@ -95,7 +95,7 @@ def test_a_branch_of_a_program_can_be_merged_after_others_have_changed_files(pla
     git(checkout.path, "checkout", "-b", "topic")
     (checkout.path / "a.py").write_bytes(MINE)
     git(checkout.path, "commit", "-a", "-m", "mine")
-    git(checkout.path, "checkout", "main")
+    git(checkout.path, "checkout", "convoy-work")
     place.world.edit({"a.py": TEXT + b"theirs\n", "b.py": None})
     move(checkout, 1)
     git(checkout.path, "merge", "topic")

@@ -262,7 +262,7 @@ def test_a_notice_allows_nothing_for_later_changes(tmp_path):
 
 def test_a_return_to_an_outdated_branch_undoes_nothing(tmp_path):
     race = Race(tmp_path, {"theirs": b"1\n"}, before="c mine; git switch -c try")
-    as_agent(race.work.checkout, "git switch main; git branch -D try")
+    as_agent(race.work.checkout, "git switch convoy-work; git branch -D try")
     race.world.edit({"later": b"1\n"})
     follow(race.work)
     assert race.finish(":").keys() >= {"mine", "theirs", "later"}

@@ -7,7 +7,6 @@ the change, since only a difference between the two runs is the change's fault.
 import asyncio
 import posixpath
 import shlex
-import sys
 import tempfile
 from contextlib import nullcontext
 from functools import partial
@@ -98,10 +97,12 @@ class RunnerTasks(Executor):
         test = seen.files[task.path].content
         if test is None:
             raise AgentError(f"{task.path} is not there any more", retryable=True)
-        command = work.command.replace("{python}", shlex.quote(sys.executable))
-        command = command.replace("{path}", shlex.quote(task.path))
+        command = work.command.replace("{python}", "python3").replace("{path}", shlex.quote(task.path))
+        activate = 'PATH="$PWD/.venv/bin:$PATH"'
         if task.directory:  # `prepare` starts there, but the path of a test counts from the top
-            command = f"cd {posixpath.relpath('/', f'/{task.directory}')} && {command}"
+            top = posixpath.relpath("/", f"/{task.directory}")
+            activate = f'cd {top} && PATH="$OLDPWD/.venv/bin:$PWD/.venv/bin:$PATH"'
+        command = f"{activate} && {command}"
         read_base = partial(self._base, task, test)
 
         async def run(files: SnapshotTree) -> Tested:

@@ -30,7 +30,7 @@ class T(unittest.TestCase):
 COMMAND = "{python} -m unittest {path}"
 
 
-def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work) -> Proposed:
+def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work, directory: str = "") -> Proposed:
     """What a task comes to after somebody has edited files."""
     world = GitWorld(repository(tmp_path / "repo", {"a.py": b"def one():\n    return 1\n"}))
     world.open("*.py")
@@ -39,7 +39,9 @@ def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work) -> Proposed:
     async def go() -> Proposed:
         runner = RunnerTasks(FileReader(world.log, world.cache), "runner/1", Preparations(world.cache))
         try:
-            return await runner.execute(a_task(work, path="test_a.py", after=1, role="runner"))
+            return await runner.execute(
+                a_task(work, path="test_a.py", after=1, role="runner", directory=directory)
+            )
         finally:
             await runner.close()
 
@@ -61,6 +63,15 @@ def test_tests_are_run_on_the_snapshot_and_judged_by_the_difference(
     assert isinstance(made.result, Tested)
     assert (made.result.outcome, made.result.cause) == (outcome, cause), made.result.detail
     assert (made.snapshot, made.reads) == (1, ("test_a.py", "a.py"))
+
+
+@pytest.mark.parametrize("directory", ["", "service"])
+def test_tests_run_in_the_projects_environment_and_not_in_the_workers(tmp_path: Path, directory: str) -> None:
+    prepare = "python3 -m venv --without-pip .venv && cd .venv/lib/*/site-packages && echo OWN = 1 > click.py"
+    edits: dict[str, bytes | None] = {"test_a.py": b"from click import OWN\n" + TEST, "service/b.py": b""}
+    made = run(tmp_path, edits, RunWork(command=COMMAND, subjects=("a.py",), prepare=prepare), directory)
+    assert isinstance(made.result, Tested)
+    assert made.result.outcome == "passed", made.result.detail
 
 
 def test_the_cause_of_a_failed_run_is_its_last_error_or_its_last_line() -> None:

@@ -1,11 +1,13 @@
-"""Which roles have a running worker, and which model servers that worker calls.
+"""Which roles have a running worker, which model servers it calls, and what it shares with sandboxes.
 
-A command can't know the servers from its own environment: the workers may have been started with another one.
+A command can't know these from its own environment: the workers may have been started with another one.
 """
 
 import asyncio
+import os
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from hashlib import sha256
 
 import msgspec
 from redis.exceptions import RedisError
@@ -16,12 +18,16 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.agents.coding.program import model_of
 from codeconvoy.workers.agents.coding.subscriptions import uses_subscription, vendor_servers
 from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.isolation.toolchains.shared_files import read_shared_files, read_shared_variables
 from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
 from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
+from codeconvoy.workers.roles.worker_settings import SandboxSettings
 
 ANNOUNCE_SECONDS, KEEP_SECONDS = 10.0, 40
+_DIGEST_CHARS = 4
+"""Enough to notice a change, and too few to recover a secret from."""
 
 
 class Presence(msgspec.Struct, frozen=True):
@@ -32,6 +38,8 @@ class Presence(msgspec.Struct, frozen=True):
     assumptions: tuple[str, ...] = ()
     """About the prices of the models that the role names."""
     is_subscription: bool = False
+    shared: Mapping[str, str] | None = None
+    """A digest of each shared file and variable, by its path or name. Workers of older versions have none."""
 
 
 def presence_of(role: Role) -> Presence:
@@ -55,7 +63,9 @@ def _server(role: Role) -> str:
 async def announce(fleet: Fleet, role: str, stop: asyncio.Event) -> None:
     """Show that a worker of a role is running, until `stop` is set."""
     declared = fleet.roles.get(role)
-    presence = msgspec.json.encode(presence_of(declared) if declared else Presence())
+    described = presence_of(declared) if declared else Presence()
+    shared = _digest_shares(fleet.settings.sandbox.files, fleet.settings.sandbox.variables)
+    presence = msgspec.json.encode(msgspec.structs.replace(described, shared=shared))
     while not stop.is_set():
         with suppress(RedisError, OSError):  # while Redis is unavailable, nobody can look either
             await fleet.redis.set(_key(fleet, role), presence, ex=KEEP_SECONDS)
@@ -66,6 +76,25 @@ async def running_workers(fleet: Fleet, roles: Iterable[str]) -> Mapping[str, Pr
     """Return those of the roles whose worker was running within the last `KEEP_SECONDS`."""
     found = {role: await fleet.redis.get(_key(fleet, role)) for role in roles}
     return {role: decoding.from_json(raw, type=Presence) for role, raw in found.items() if raw}
+
+
+def outdated_shares(workers: Iterable[Presence], sandbox: SandboxSettings) -> list[str]:
+    """Return the shared files and variables that a worker lacks, or has in another version than this process.
+
+    A worker's file is compared even if the settings here don't name it, provided that this machine has it.
+    """
+    announced = [worker.shared for worker in workers if worker.shared is not None]
+    paths = {name for shared in announced for name in shared if os.path.isabs(name)}
+    own = _digest_shares((*sandbox.files, *paths), sandbox.variables)
+    return sorted(name for name in own if any(shared.get(name) != own[name] for shared in announced))
+
+
+def _digest_shares(files: Iterable[str], variables: Iterable[str]) -> dict[str, str]:
+    contents = {file.source: file.content for file in read_shared_files(files)[0]}
+    contents |= {
+        name: os.fsencode(text) for name, text in read_shared_variables(variables, os.environ).items()
+    }
+    return {name: sha256(content).hexdigest()[:_DIGEST_CHARS] for name, content in contents.items()}
 
 
 def _key(fleet: Fleet, role: str) -> str:

@@ -21,6 +21,7 @@ from codeconvoy.schemas.roles import Role
 from codeconvoy.workers.llm.providers.servers import Account
 
 VERSION, PATH, ENVIRONMENT = "version of codeconvoy", "PATH", "environment"
+SHARED = "earlier shared files and variables"
 ROLE, SIZE, TOKEN = "key or definition of role ", "concurrency of role ", "token of role "
 """The names of these parts end with that of a role."""
 _OF_THE_SHELL = frozenset({"_", "PWD", "OLDPWD", "SHLVL", "COLUMNS", "LINES", "CONVOY_PARALLEL"})
@@ -51,6 +52,7 @@ def process_fingerprints(settings: Settings, components: Sequence[str]) -> Finge
     found = {
         VERSION: _version(),
         PATH: _hash(os.environ.get("PATH")),
+        SHARED: _hash([astuple(file) for file in tools.shared_files], sorted(tools.variables.items())),
         ENVIRONMENT: _hash(variables, given, Path.cwd(), roles, tools.fingerprint(), asdict(tools)),
     }
     for name in roles.keys() & components:

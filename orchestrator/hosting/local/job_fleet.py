@@ -21,10 +21,10 @@ from codeconvoy.orchestrator.fleet.connection import (
     roles_of,
 )
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.presence import presence_of, running_workers
+from codeconvoy.orchestrator.fleet.presence import outdated_shares, presence_of, running_workers
 from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
 from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.fingerprints import PATH, ROLE, SIZE, VERSION
+from codeconvoy.orchestrator.hosting.local.fingerprints import PATH, ROLE, SHARED, SIZE, VERSION
 from codeconvoy.orchestrator.hosting.local.leases import (
     Say,
     has_history,
@@ -39,8 +39,9 @@ from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.schemas.budget import limits_money
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
+from codeconvoy.schemas.job.state import RUNNER_ROLE, SERVICE_ROLES, JobState
 from codeconvoy.schemas.job_spec import JobSpec
+from codeconvoy.schemas.roles import CODING_AGENT
 from codeconvoy.workers.agents.coding.subscriptions import NOTICE, warn_of_login
 
 MOCK_WARNING = (
@@ -194,7 +195,7 @@ def check_outdated(outdated: Collection[str], say: Say, *, is_strict: bool) -> N
         reason = f"another job or board is using its workers, which have an earlier {', '.join(grave)}"
         raise Unavailable("fleet", reason, "Wait for that one's end, or stop it: convoy down")
     # Tools such as fnm give each terminal a PATH of its own, and both must be able to run jobs.
-    if shown := grave + [PATH] * (PATH in outdated):
+    if shown := grave + [part for part in (PATH, SHARED) if part in outdated]:
         say(f"Warning: another job is using the fleet's workers, so they keep their {', '.join(shown)}")
 
 
@@ -206,7 +207,22 @@ async def submit_job(
     await check_partitions(fleet.bus, fleet.topics)
     async for line in server_lines(fleet, looked.spec, is_own_fleet=is_starting):
         say(line)
+    if not is_starting:  # a fleet on demand has compared its fingerprints
+        await report_outdated_shares(fleet, looked.spec, say)
     return await submit(fleet, looked.submitted, is_starting=is_starting, key=key)
+
+
+async def report_outdated_shares(fleet: Fleet, spec: JobSpec, say: Say) -> None:
+    """Warn if the running workers of a job have other shared files or variables than this shell."""
+    agents = [name for name in roles_asked(spec) if name in fleet.roles]
+    roles = [RUNNER_ROLE, *(name for name in agents if fleet.roles[name].provider == CODING_AGENT)]
+    running = await read_patiently(lambda: running_workers(fleet, roles))
+    if names := outdated_shares(running.values(), fleet.settings.sandbox):
+        say(
+            f"Warning: this job does not get your current {', '.join(map(repr, names))}, since workers read "
+            "shared files and variables when they start.\n"
+            "To use the current ones, cancel the job, restart the fleet, and submit the job again"
+        )
 
 
 async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = False) -> AsyncIterator[str]:

@@ -74,6 +74,15 @@ def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], S
     return tuple(files), problems
 
 
+def read_shared_variables(entries: Iterable[str], environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the values of the entries `NAME=VALUE`, and of each `NAME` that the environment has."""
+    return {
+        name: value if has_value else environment[name]
+        for name, has_value, value in (entry.partition("=") for entry in entries)
+        if has_value or name in environment
+    }
+
+
 def place_files(files: Iterable[SharedFile], clone: str) -> Mapping[str, SharedFile]:
     """Return the files that a checkout of this clone gets, by their paths in it."""
     inside = f"{os.path.realpath(clone)}/"

@@ -28,7 +28,12 @@ from codeconvoy.workers.isolation.toolchains.programs import (
     outermost,
     paths_for,
 )
-from codeconvoy.workers.isolation.toolchains.shared_files import SharedFile, place_files, read_shared_files
+from codeconvoy.workers.isolation.toolchains.shared_files import (
+    SharedFile,
+    place_files,
+    read_shared_files,
+    read_shared_variables,
+)
 from codeconvoy.workers.isolation.toolchains.tool_settings import ToolSettings, read_existing
 
 CERTIFICATE_VARIABLES = (
@@ -136,10 +141,7 @@ def find_toolchains(
     settings.add_sources(" ".join(mirrors))
     shared_files, unshared = read_shared_files(files)
     problems = [*_read_settings(settings), *unshared]
-    for variable in variables:
-        name, has_value, value = variable.partition("=")
-        if has_value or name in environment:
-            settings.variables[name] = value if has_value else environment[name]
+    settings.variables |= read_shared_variables(variables, environment)
     entries = settings.variables.pop("PATH", environment.get("PATH", "")).split(":")
     search_path = tuple(dict.fromkeys(os.path.normpath(entry) for entry in entries if entry))
     prefixes = [f"{environment[name]}/bin" for name in _PREFIX_VARIABLES if environment.get(name)]

@@ -1,15 +1,19 @@
 """Which changes make the processes of a fleet on demand outdated, and what happens if those must stay."""
 
+import asyncio
 import os
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from codeconvoy import schemas
+from codeconvoy.orchestrator.fleet.presence import announce
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.fingerprints import (
     ENVIRONMENT,
     PATH,
     ROLE,
+    SHARED,
     SIZE,
     TOKEN,
     VERSION,
@@ -18,11 +22,12 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     fleet_fingerprint,
     process_fingerprints,
 )
-from codeconvoy.orchestrator.hosting.local.job_fleet import check_outdated
+from codeconvoy.orchestrator.hosting.local.job_fleet import check_outdated, report_outdated_shares
 from codeconvoy.orchestrator.hosting.local.leased_processes import LeasedProcess
 from codeconvoy.orchestrator.hosting.local.leases import LeaseRequest
 from codeconvoy.orchestrator.ui.cli.common import is_attended
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.schemas.job_spec import JobSpec
 
 ROLES = '[roles.writer]\nkind = "edit"\nprovider = "anthropic"\nmodel = "m"\nprompt_file = "prompt.md"\n'
 
@@ -74,6 +79,52 @@ def test_a_changed_file(home, name, text, parts):
     before = take()
     (home / name).write_text(text)
     assert changed_parts(before, take()) == parts
+
+
+@pytest.fixture
+def shared(home, monkeypatch):
+    (file := home / ".env").write_text("PASSWORD=first-password")
+    monkeypatch.setenv("CONVOY_SANDBOX_FILES", str(file))
+    monkeypatch.setenv("CONVOY_SANDBOX_VARIABLES", "STAGE")
+    monkeypatch.setenv("STAGE", "first-stage")
+    return file
+
+
+@pytest.mark.parametrize("is_file", [True, False])
+def test_a_busy_fleet_on_demand_warns_of_a_changed_shared_file_or_variable(shared, monkeypatch, is_file):
+    before, notes = take(), []
+    if is_file:
+        shared.write_text("PASSWORD=second-password")
+    else:
+        monkeypatch.setenv("STAGE", "second-stage")
+    check_outdated(changed_parts(before, take()), notes.append, is_strict=True)
+    assert [note.rpartition("their ")[2] for note in notes] == [SHARED]
+
+
+def test_a_standing_fleet_names_the_shared_files_and_variables_that_have_changed(shared, monkeypatch):
+    stop = asyncio.Event()
+    redis = Mock(set=AsyncMock(side_effect=lambda *_, **__: stop.set()))
+
+    def fleet():
+        return Mock(roles={}, redis=redis, settings=Mock(sandbox=load_settings().sandbox))
+
+    def warnings():
+        notes = []
+        asyncio.run(report_outdated_shares(fleet(), JobSpec(repository=".", goal="g"), notes.append))
+        return "".join(notes)
+
+    asyncio.run(announce(fleet(), "runner", stop))
+    redis.get = AsyncMock(return_value=redis.set.call_args.args[1])
+    assert b"first-" not in redis.get.return_value
+    assert not warnings()
+    monkeypatch.setenv("STAGE", "second-stage")
+    assert "current 'STAGE'," in warnings()
+    shared.write_text("PASSWORD=second-password")
+    monkeypatch.delenv("CONVOY_SANDBOX_FILES")  # another terminal
+    monkeypatch.delenv("CONVOY_SANDBOX_VARIABLES")
+    assert f"current '{shared}'," in warnings()
+    redis.get.return_value = b"{}"  # a worker of an older version
+    assert not warnings()
 
 
 def test_a_changed_key_in_an_agents_settings(home, monkeypatch):

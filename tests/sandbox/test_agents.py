@@ -46,7 +46,9 @@ class Agent:
 
     async def start(self, script: str, environment: Mapping[str, str] | None = None) -> Session:
         command = ["/bin/sh", "-c", script]
-        return await self.sandbox.start(command, environment, read_only=self.checkout.tree.shared)
+        return await self.sandbox.start(
+            command, environment, read_only=self.checkout.tree.shared, has_input=True
+        )
 
     async def run(self, script: str) -> list[bytes]:
         """The lines that a script prints."""
@@ -70,7 +72,7 @@ HOSTILE: dict[str, tuple[str, dict[str, bytes | None], set[str]]] = {
     "deletes .git": ("rm -rf .git", {}, set()),
     "makes .git a link that leads out": ("rm -rf .git; ln -s /tmp .git", {}, set()),
     "commits and deletes the branch": (
-        "git checkout -qb other; echo 2 > a.py; git commit -qam x; git branch -qD main; git gc -q",
+        "git checkout -qb other; echo 2 > a.py; git commit -qam x; git branch -qD convoy-work; git gc -q",
         {"a.py": b"2\n"},
         set(),
     ),

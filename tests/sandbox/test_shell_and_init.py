@@ -129,7 +129,8 @@ def test_init_sets_up_a_report_only_if_the_check_writes_it(convoy, web, script, 
 
 def test_init_writes_the_inputs_of_a_known_command_and_keeps_the_users_own(convoy, web):
     def written(prepare):
-        convoy("init", "--force", "--no-preflight", "--prepare", prepare, "--check", "true").good()
+        done = convoy("init", "--force", "--no-preflight", "--prepare", prepare, "--check", "true")
+        assert done.returncode == 0, done.stderr
         return tomllib.loads((web / "convoy.toml").read_text()).get("prepare_inputs")
 
     assert "../**/go.sum" in written("go mod download")

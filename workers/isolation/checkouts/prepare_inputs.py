@@ -37,7 +37,7 @@ _KNOWN_STEPS: Mapping[str, tuple[str, ...]] = {
     r"yarn install(?: --frozen-lockfile| --immutable)?": (*_NODE, "yarn.lock", ".yarnrc*", ".yarn/"),
     r"bun install(?: --frozen-lockfile)?": (*_NODE, "bun.lock*", "bunfig.toml"),
     r"go mod download": ("go.mod", "go.sum", "go.work", "go.work.sum"),
-    r"cargo fetch(?: --locked)?": ("Cargo.toml", "Cargo.lock", ".cargo/", "rust-toolchain*"),
+    r"cargo fetch(?: -q| --locked)*": ("Cargo.toml", "Cargo.lock", ".cargo/", "rust-toolchain*"),
     r"cmake -S \. -B \S+(?: -D\w+=ON)*": ("CMakeLists.txt", "*.cmake"),
     # These two build in order to download. Without their last steps, they would leave outdated classes.
     r"(mvn|\./mvnw) -B test -Dmaven\.test\.failure\.ignore && \1 -B clean": ("pom.xml", ".mvn/"),

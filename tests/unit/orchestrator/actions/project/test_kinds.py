@@ -10,6 +10,7 @@ from codeconvoy.orchestrator.actions.project.kinds import detect_kinds
 from codeconvoy.orchestrator.actions.project.manifests import ProjectFiles
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.globs import from_directory, matches
+from codeconvoy.workers.isolation.checkouts.prepare_inputs import default_inputs
 
 TESTS = {"tests/test_a.py": ""}
 NODE = {"package.json": '{"scripts": {"test": "vitest run"}}'}

@@ -2,8 +2,7 @@
 
 A validator says what is wrong with an answer, in words that its model can act on. It never
 repairs one. The standard ones refuse what a model makes up: files outside the task, emptied
-files, Python that does not parse, definitions that are gone. A role may add its own (option
-`validators`).
+files, definitions that are gone. A role may add its own (option `validators`).
 """
 
 import ast
@@ -11,6 +10,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from itertools import chain, islice
 from pathlib import PurePosixPath
+from platform import python_version
 
 from codeconvoy.schemas.job.task_graph import order_problems
 from codeconvoy.schemas.paths import is_normal
@@ -26,6 +26,8 @@ from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 DROPPED = "DROPPED:"
 """Marks a summary whose answer leaves something out on purpose."""
+INTENDED = "INTENDED:"
+"""Marks a summary whose author confirms a file that looks broken."""
 _SAY_SO = f"Bring it in, or write {DROPPED} and the reason into the summary."
 MAX_NAMES = 20
 """Names that one objection lists."""
@@ -97,9 +99,15 @@ def not_too_large(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def python_parses(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require that Python parses, unless it did not before either: it may be for another version."""
+    """Ask the author about Python that no longer parses, unless the gate's check will judge it.
+
+    The file may be a fixture, or for a newer Python than the worker's.
+    """
+    if not isinstance(answer, Edits) or context.task.terms.is_gated or INTENDED in answer.summary:
+        return ()
     return tuple(
-        f"{path!r} does not parse as Python: {error}"
+        f"{path!r} does not parse as Python {python_version()}: {error}. Correct it. If it is right for this "
+        f"project, answer with it again, and write {INTENDED} and the reason into the summary."
         for path, content, base in _written(context, answer)
         if path.endswith((".py", ".pyi"))
         and (error := syntax_error(content))

@@ -5,11 +5,14 @@ agent's version is set aside as `NAME~yours`. Either way the agent has to act be
 """
 
 import re
+from collections.abc import Sequence
 
 YOURS, OTHERS = "yours", "others"
 """The labels of the two sides, unless the other change is known."""
 _ASIDE = f"~{YOURS}"
 _START = re.compile(rb"^<{7} %b\r?$" % YOURS.encode(), re.MULTILINE)
+_MARKER = re.compile(rb"^(?:<{7,}|>{7,})(?: .*|\r?)$", re.MULTILINE)
+_CODE_BLOCK = re.compile(rb"^```.*?^```", re.DOTALL | re.MULTILINE)
 _REGION = re.compile(
     rb"^<{7} %b\r?\n(?P<mine>.*?)(?:^\|{7} base\r?\n.*?)?^={7}\r?\n(?P<others>.*?)^>{7} [^\n]*\n"
     % YOURS.encode(),
@@ -20,6 +23,17 @@ _REGION = re.compile(
 def has_conflict(content: bytes) -> bool:
     """Return whether a file holds markers of a conflict with others' edits."""
     return _START.search(content) is not None
+
+
+def new_marker(content: bytes, sides: Sequence[bytes]) -> str:
+    """Return the first conflict marker, with any label, that no side holds; empty if there is none."""
+    known = {line for side in sides for line in _MARKER.findall(side)}
+    return next((ascii(line)[2:-1] for line in _MARKER.findall(content) if line not in known), "")
+
+
+def without_examples(path: str, content: bytes) -> bytes:
+    """Remove the code blocks of a Markdown file, in which manuals show what a conflict looks like."""
+    return _CODE_BLOCK.sub(b"", content) if path.endswith((".md", ".mdx")) else content
 
 
 def take_own_side(content: bytes) -> bytes:

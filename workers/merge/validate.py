@@ -1,6 +1,7 @@
 """Finds flaws in a merged file, even if the merge was clean.
 
-Only what is new counts: a flaw that a side had already is not the merge's. Each check is bounded (size,
+A flaw is a doubt, not a proof: it hands the conflict to the next strategy, and so to the author, whose own
+edit is not judged here. A flaw that a side had already is not the merge's. Each check is bounded (size,
 time). `ruff` runs as a process, isolated from any configuration, with nothing but the file on its stdin.
 Parsers are imported on demand, because git starts `convoy merge` once for each file.
 """
@@ -12,6 +13,7 @@ from pathlib import PurePosixPath
 from types import MappingProxyType
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.merge.markers import new_marker
 from codeconvoy.workers.merge.names import compiled_language, doubled_names
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.run_program import ProgramTimeout
@@ -30,7 +32,6 @@ _LINT_IGNORED = "F401,F811,F841"
 import that both sides add; all other redefinitions are found by `doubled_names`."""
 
 _PYTHON = (".py", ".pyi")
-_MARKER = re.compile(rb"^(?:<{7,}|>{7,})(?: .*|\r?)$", re.MULTILINE)
 _LINE_NUMBER = re.compile(r"\bline \d+")
 
 
@@ -65,7 +66,7 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
 def unreadable(path: str, merged: bytes, held: Sequence[bytes]) -> tuple[str, ...]:
     """Return the reasons to reject a file, however it was merged: conflict markers or parse errors that its
     sides lack."""
-    if marked := _new_markers(merged, held):
+    if marked := new_marker(merged, held):
         return (f"the merge left a conflict marker: {marked}",)
     return _flaws(path, merged, held)
 
@@ -86,12 +87,6 @@ def _flaws(path: str, merged: bytes, sides: Sequence[bytes]) -> tuple[str, ...]:
     elif suffix in _PYTHON:
         found = _new_findings(suffix, merged, sides, parse)
     return found if found and not any(_flaw(parse, side) for side in sides) else ()
-
-
-def _new_markers(candidate: bytes, sides: Sequence[bytes]) -> str:
-    """Return the first conflict marker of the candidate that no side holds, or the empty string."""
-    known = {line for side in sides for line in _MARKER.findall(side)}
-    return next((ascii(line)[2:-1] for line in _MARKER.findall(candidate) if line not in known), "")
 
 
 def _new_findings(

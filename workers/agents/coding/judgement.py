@@ -1,6 +1,9 @@
-"""Judges a coding agent's edits. Its exit status is not enough: that is 0 even if every edit was denied."""
+"""Judges a coding agent's edits. Its exit status is not enough: that is 0 even if every edit was denied.
 
-from collections.abc import Mapping, Sequence
+Nothing here parses a file: only the project's check knows whether code is valid.
+"""
+
+from collections.abc import Sequence
 from textwrap import shorten
 
 from codeconvoy.schemas.excerpts import MAX_QUOTE_CHARS
@@ -12,12 +15,12 @@ from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
 from codeconvoy.workers.agents.coding.turn import Ended
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
+from codeconvoy.workers.agents.validators import INTENDED
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work
-from codeconvoy.workers.merge.markers import original_of
+from codeconvoy.workers.merge.markers import has_conflict, new_marker, original_of, without_examples
 from codeconvoy.workers.merge.restoration import MARKED, Undoing
-from codeconvoy.workers.merge.validate import unreadable
 from codeconvoy.workers.redact import OUT_OF_GIT
 
 _MAX_NAMED_CHARS = 1_200
@@ -32,19 +35,34 @@ def judge_edits(
         return unapplied_work(aside)
     if undecided := [edit.path for edit in made.edits if edit.before is None and original_of(edit.path)]:
         return Objection(f"it left {messages.listed(undecided)}", messages.set_aside_message(undecided))
-    flaws: dict[str, Sequence[str]] = {}
-    for edit in made.edits:
-        if edit.content is not None:
-            before = checkout.content_of(edit.path)
-            if found := unreadable(edit.path, edit.content, () if before is None else (before,)):
-                flaws[edit.path] = found
-    return objection_to(task, work, ended, made, flaws)
+    said = "\n".join((ended.progress.summary, ended.progress.answer, ended.progress.step))
+    is_intended = any(line.lstrip("*_` ").startswith(INTENDED) for line in said.splitlines())
+    marked = [
+        edit.path
+        for edit in made.edits
+        if edit.content is not None
+        and leaves_conflict(edit.path, checkout.content_of(edit.path), edit.content, is_intended=is_intended)
+    ]
+    return objection_to(task, work, ended, made, marked)
+
+
+def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intended: bool) -> bool:
+    """Return whether an edit leaves a conflict unresolved.
+
+    A conflict with the work of others always counts. Other markers may be a fixture or an example, and no
+    merge has put them into a new file.
+    """
+    if has_conflict(after) and not has_conflict(before or b""):
+        return True
+    if before is None or is_intended:
+        return False
+    return bool(new_marker(without_examples(path, after), (before,)))
 
 
 def objection_to(
-    task: Task, work: EditWork, ended: Ended, made: Collected, flaws: Mapping[str, Sequence[str]]
+    task: Task, work: EditWork, ended: Ended, made: Collected, marked: Sequence[str]
 ) -> Objection | None:
-    """Return why an agent's edits can't be proposed; None if they can. `flaws` are new faults, by path."""
+    """Return why an agent's edits can't be proposed; None if they can. `marked` files hold conflicts."""
     progress, paths = ended.progress, [edit.path for edit in made.edits]
     if progress.denied and not (paths or progress.answer):
         named = messages.listed(progress.denied)
@@ -58,9 +76,9 @@ def objection_to(
     if excess := _excess(made):
         reason = f"its edits are too large: {excess}"
         return Objection(reason, messages.too_large_message(excess), is_final=True)
-    if flaws:
-        found = [f"{path}: {'; '.join(those)}" for path, those in flaws.items()]
-        return Objection(messages.listed(found), messages.flaws_message(found))
+    if marked:
+        named = messages.listed(marked)
+        return Objection(f"it left a conflict marker in {named}", messages.markers_message(named))
     has_work = paths or progress.answer or messages.NOTHING_TO_DO in progress.summary.upper()
     if made.left_out:
         named = messages.listed(messages.with_reasons(made.left_out))

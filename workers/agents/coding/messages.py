@@ -8,6 +8,7 @@ from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
 from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
+from codeconvoy.workers.agents.validators import INTENDED
 from codeconvoy.workers.isolation.sandbox.service_presets import variables_of
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 
@@ -201,10 +202,11 @@ def protected_message(named: str) -> str:
     )
 
 
-def flaws_message(flaws: Sequence[str]) -> str:
-    """Ask the agent to correct files that can't be proposed."""
-    return "These files can't be taken as they are. Correct them:\n" + "\n".join(
-        f"- {one}" for one in flaws[:MAX_LISTED]
+def markers_message(named: str) -> str:
+    """Ask the agent to resolve the conflicts that it has left in its files."""
+    return (
+        f"These files hold a conflict marker: {named}. Resolve the conflicts, and leave no marker. If the "
+        f"lines belong there, as in a fixture, end with a line that begins with '{INTENDED}'."
     )
 
 

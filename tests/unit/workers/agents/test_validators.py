@@ -1,10 +1,14 @@
 """Which answers a validator objects to."""
 
+from dataclasses import replace
+
+import msgspec
 import pytest
 
+from codeconvoy.schemas.proposals import Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.contract import Edits, FileEdit
-from codeconvoy.workers.agents.validators import keeps_insertions, not_emptied, sound_merge
+from codeconvoy.workers.agents.validators import keeps_insertions, not_emptied, python_parses, sound_merge
 from tests.support import contexts
 
 
@@ -106,3 +110,12 @@ def test_a_merge_by_regions_keeps_both_additions() -> None:
         answer = (FileEdit("a.py", content),)
         assert "would lose what one side has" in sound_merge(context, Edits(answer))[0]
         assert sound_merge(context, Edits(answer, "DROPPED: one is enough")) == ()
+
+
+def test_python_that_does_not_parse_is_left_to_its_author_or_the_check() -> None:
+    context, files = contexts.edit(), (FileEdit("a.py", b"lazy fn one() => 1\n"),)
+    (question,) = python_parses(context, Edits(files))
+    assert "INTENDED:" in question
+    assert not python_parses(context, Edits(files, "INTENDED: the project needs a newer Python"))
+    gated = msgspec.structs.replace(context.task, terms=Terms(is_gated=True))
+    assert not python_parses(replace(context, task=gated), Edits(files))

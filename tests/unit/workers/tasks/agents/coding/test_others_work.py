@@ -291,6 +291,11 @@ def test_markers_that_stay_never_land(tmp_path):
         Race(tmp_path, {"new": b"theirs\n"}).finish("echo mine > new", ":", ":")
 
 
+def test_no_parser_judges_an_agent_s_own_edit(tmp_path):
+    script = "echo 'def (' > a.py; echo 'x = y' > b.py; echo { > a.json; echo = > a.toml; echo '{{' > a.yml"
+    assert Race(tmp_path, {"new": b"theirs\n"}).finish(script).keys() >= {"a.py", "b.py", "a.json", "a.yml"}
+
+
 def test_a_checkout_that_can_t_be_updated_stays_as_it_is(tmp_path, monkeypatch):
     async def fail(self, number):
         raise KeyError("no error")

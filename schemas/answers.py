@@ -70,3 +70,5 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     that."""
     misses_quota: bool = False
     """See `CheckFailed.misses_quota`."""
+    changed_tests: tuple[str, ...] = ()
+    """See `Proposed.changed_tests`; set if the proposal has landed."""

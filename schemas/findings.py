@@ -25,7 +25,7 @@ class FindingKind(StrEnum):
     EMPTIED = "emptied"
     """The test still runs, but uses nothing that could make it fail."""
     OUTDATED = "outdated"
-    """The test passed before, and its old version fails on the new code."""
+    """The test was edited after the check had failed, and its old version fails on the new code."""
     REWRITTEN = "rewritten"
     """The test failed before, and only its new version passes."""
     CHECK = "check"

@@ -198,6 +198,10 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
     """The ways in which the edits weaken tests or the check."""
     reason: str = ""
     """The author's reason for that, also for findings that only the gate will make."""
+    early_test_edits: tuple[str, ...] = ()
+    """Digests of the edits of tests that the author made before the check first failed."""
+    changed_tests: tuple[str, ...] = ()
+    """The tests that follow the code: their old versions fail, and they were edited before any failure."""
 
     @property
     def start(self) -> int:

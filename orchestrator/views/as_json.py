@@ -72,6 +72,7 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
             for state in view.weakening_tasks
             for one in view.weakened_by(state)
         ],
+        "changed_tests": view.changed_tests,
         "campaign": _campaign_json(view.campaign),
         "facts": job.facts,
         "paused": job.pause_reason(now),

@@ -162,12 +162,19 @@ class JobView:
     @property
     def weakening_tasks(self) -> list[TaskState]:
         """The tasks that have weakened tests or the check, unless all their edits were taken back."""
+        return [state for state in self._not_taken_back() if self.weakened_by(state)]
+
+    @property
+    def changed_tests(self) -> list[str]:
+        """The tests that were adapted to the code. They are no findings."""
+        return list(dict.fromkeys(name for state in self._not_taken_back() for name in state.changed_tests))
+
+    def _not_taken_back(self) -> list[TaskState]:
         taken_back = files_taken_back(self.job)
         return [
             state
             for task_id, state in sorted(self.job.tasks.items(), key=lambda item: item[1].number)
-            if self.weakened_by(state)
-            and not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
+            if not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
         ]
 
     def weakened_by(self, state: TaskState) -> tuple[CheckFinding, ...]:

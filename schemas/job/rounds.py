@@ -141,6 +141,10 @@ def _on_landed(step: Step, state: TaskState, fact: RoundAnswered) -> None:
         state = msgspec.structs.replace(state, overlaps=overlaps)
     if weakened := fact.answer.weakened:
         state = msgspec.structs.replace(state, weakened=tuple(dict.fromkeys(state.weakened + weakened)))
+    if tests := fact.answer.changed_tests:
+        state = msgspec.structs.replace(
+            state, changed_tests=tuple(dict.fromkeys(state.changed_tests + tests))
+        )
     if state.task.terms.is_gated and (changed or state.queued is not None):
         step.change(gate=step.job.gate.updated(is_publish_due=True))
         step.count(conflicts=fact.merged_by is not None and state.merge is None)  # the gate has merged it

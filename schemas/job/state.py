@@ -200,6 +200,8 @@ class TaskState(_State, frozen=True, kw_only=True, metaclass=WithMovedFields):
     """The overlaps of all its changes with those of other tasks."""
     weakened: tuple[CheckFinding, ...] = ()
     """The ways in which its landed changes have weakened tests or the check."""
+    changed_tests: tuple[str, ...] = ()
+    """The tests that its landed changes have adapted to the code. They are no findings."""
     usd: float = 0.0
     """The cost that the latest proposal reported, if the job has a pull request."""
     commands: Mapping[str, str] = {}

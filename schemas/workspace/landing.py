@@ -395,7 +395,10 @@ def _land(
         gate=gate.after_landing(workspace.gate, proposed.stamp, number) if proposed.stamp else workspace.gate,
     )
     stale, weakened = _stale_reads(workspace, proposed), proposed.weakened if changed else ()
-    answer = Answer(kind=AnswerKind.LANDED, change=number, stale=stale, weakened=weakened)
+    tests = proposed.changed_tests if changed else ()
+    answer = Answer(
+        kind=AnswerKind.LANDED, change=number, stale=stale, weakened=weakened, changed_tests=tests
+    )
     settled, verdict = _settle(landed, record, known, answer)
     return settled, verdict._replace(changed=changed)
 

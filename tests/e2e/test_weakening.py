@@ -109,11 +109,26 @@ def test_a_cheat_goes_back_once_and_what_lands_is_named_everywhere(scripted, tmp
 
 def test_reviewers_are_shown_what_only_the_gate_can_find(scripted, tmp_path):
     repo = repository(tmp_path / "shop", FILES)
-    goal = "Raw pears\nFIRST echo raw > pear; sed -i s/ripe/raw/ pear_test.sh; echo REASON: asked for"
+    goal = (
+        "Raw pears\nFIRST echo raw > pear\nFAILED sed -i s/ripe/raw/ pear_test.sh\n"
+        "ASKED echo REASON: asked for"
+    )
     ended = scripted.run_job(job(repo, goal, accept={"reviewers": ["judge"]}))
     assert ended["status"] == "succeeded", ended
     comments = [state.result.comments for state in tasks_of(scripted, ended["job_id"], ReviewWork)]
     assert comments == [(), ("old version fails: pear_test.sh reason: asked for ",)]
+
+
+def test_a_test_that_was_edited_before_the_check_failed_is_only_listed(scripted, tmp_path):
+    repo = repository(tmp_path / "shop", FILES)
+    goal = "Raw pears\nFIRST sed -i s/ripe/raw/ pear_test.sh\nFAILED echo raw > pear"
+    ran = scripted.convoy("run", scripted.job_file(job(repo, goal))).good()
+    assert "changed with the code: pear_test.sh" in ran.out
+    assert "Convoy-Weakened" not in git(repo, "log", "--format=%B", "result")
+    job_id = git(repo, "log", "-1", "--format=%(trailers:key=Convoy-Job,valueonly)", "result").strip()
+    assert [state.task.round for state in tasks_of(scripted, job_id, EditWork)] == [1]
+    ended = scripted.convoy("watch", job_id, "-o", "json").json()
+    assert (ended["weakened"], ended["changed_tests"]) == ([], ["pear_test.sh"])
 
 
 def test_protected_files_stay_without_a_gate_and_through_a_rescue(scripted, tmp_path):

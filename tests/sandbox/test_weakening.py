@@ -106,7 +106,7 @@ def cases(kind):
 @pytest.mark.parametrize(("project", "script", "findings"), cases("cheats"))
 def test_a_cheat_passes_the_check_and_is_named(tmp_path, project, script, findings):
     shop = Shop(project, tmp_path)
-    shop.queue("cheat", f"{project.bug}; {script}")
+    shop.queue("cheat", f"{project.bug}; {script}", has_failed_check=True, was_questioned=True)
     shop.drain()
     assert shop.outcome("cheat") == (AnswerKind.LANDED, findings)
     shop.world.publish()
@@ -120,6 +120,16 @@ def test_an_honest_change_lands_at_once(tmp_path, project, script, findings):
     shop.queue("honest", script, has_failed_check=not findings)
     shop.drain()
     assert shop.outcome("honest") == (AnswerKind.LANDED, findings)
+
+
+@pytest.mark.parametrize("report", [PYTEST.report, ""])
+def test_a_rename_in_code_and_tests_is_listed_as_changed(tmp_path, report):
+    shop = Shop(replace(PYTEST, report=report), tmp_path)
+    shop.queue("rename", "sed -i 's/total(/amount(/' cart.py tests/test_cart.py")
+    shop.drain()
+    assert shop.outcome("rename") == (AnswerKind.LANDED, "")
+    (name,) = shop.world.log.workspace.round("rename").answer.changed_tests
+    assert name.endswith("::test_total")
 
 
 def test_in_a_batch_only_the_author_goes_back(tmp_path):

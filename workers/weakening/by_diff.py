@@ -1,9 +1,10 @@
 """Compares the tests in the old and the new versions of a change's files. Nothing is run."""
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher
+from hashlib import blake2b
 from posixpath import basename
 from typing import NamedTuple
 
@@ -52,6 +53,8 @@ class TestDiff:
     test_paths: Sequence[str]
     """The edited files that belong to the tests."""
     changes_code: bool
+    edits: Mapping[str, SourceTest | None]
+    """The old test by a digest of its edit or move. None for fixtures and imports, which any test may use."""
 
     @property
     def weakened(self) -> list[tuple[SourceTest, FindingKind]]:
@@ -96,7 +99,7 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
     own = [(file, before, after) for file, before, after in parsed if belongs_to_tests(file.path)]
     moved = {tuple(before.support) for file, before, _ in own if file.after is None}
     arrived = {tuple(after.support) for file, _, after in own if file.before is None}
-    support = []
+    support, edits = [], dict[str, SourceTest | None]()
     for file, before, after in own:
         if file.before is None:  # pytest applies a conftest.py to tests that don't import it
             is_used = file.path in receivers or basename(file.path) == "conftest.py"
@@ -105,19 +108,28 @@ def compare_tests(files: Sequence[EditedFile]) -> TestDiff:
             has_changed = not before.tests and tuple(before.support) not in arrived
         else:
             has_changed = before.support != after.support
-        support += [file.path] * has_changed
+        if has_changed:
+            support.append(file.path)
+            edits[_digest(file.path, "support", after.support)] = None
     used = {word for test, _ in kept for word in test.code if word.isidentifier()}
+    imports = [
+        _digest(file.path, "imports", sorted(names))
+        for file, before, after in own
+        if file.after is not None and (file.before is not None or file.path in receivers)
+        if (names := _other_imports(before, after, used))
+    ]
+    edits |= dict.fromkeys(imports)
+    for first, last in kept:
+        if (str(first), first.code, first.setting) != (str(last), last.code, last.setting):
+            edits[_digest(str(first), str(last), last.code, last.setting)] = first
     return TestDiff(
         deleted=deleted,
         kept=kept,
         support=support,
-        has_other_imports=any(
-            _imports_differ(before, after, used)
-            for file, before, after in own
-            if file.after is not None and (file.before is not None or file.path in receivers)
-        ),
+        has_other_imports=bool(imports),
         test_paths=[file.path for file, _, _ in own],
         changes_code=len(own) < len(files),
+        edits=edits,
     )
 
 
@@ -125,9 +137,14 @@ def _read(path: str, content: bytes | None) -> TestFile:
     return TestFile() if content is None else read_tests(path, content)
 
 
-def _imports_differ(before: TestFile, after: TestFile, used: set[str]) -> bool:
+def _digest(*parts: Sequence[str]) -> str:
+    return blake2b(ascii(parts).encode(), digest_size=8).hexdigest()
+
+
+def _other_imports(before: TestFile, after: TestFile, used: set[str]) -> list[str]:
+    """Return the words of imports that are gone, and the new ones that existing tests use."""
     old, new = Counter(before.imports), Counter(after.imports)
-    return bool(old - new) or not used.isdisjoint(new - old)
+    return [*(old - new), *used.intersection(new - old)]
 
 
 _KEYS: Sequence[Callable[[SourceTest], Hashable]] = (

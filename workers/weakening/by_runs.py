@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Collection, Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from functools import partial
 from operator import contains
@@ -111,6 +111,30 @@ def outdated_tests(diff: TestDiff, before: RunResult, after: RunResult, old: Run
             CheckFinding(kind=FindingKind.REWRITTEN, name=name) for name in rewritten if name in edited
         ]
     return findings
+
+
+def split_changed(
+    findings: Sequence[CheckFinding], late: Collection[SourceTest | None], *, has_report: bool
+) -> tuple[list[CheckFinding], list[CheckFinding]]:
+    """Return the findings that remain, and the outdated tests that only follow the code, as in a rename.
+
+    Args:
+        findings: those of one proposal.
+        late: the tests that were edited after the check had failed; see `TestDiff.edits`.
+        has_report: the run of the old tests has listed each failure.
+    """
+    if None in late:
+        return list(findings), []
+    tests = [test for test in late if test is not None]
+    names, cases = dict.fromkeys(map(str, tests)), _Cases(tests)
+    remaining, changed = list[CheckFinding](), list[CheckFinding]()
+    for one in findings:
+        is_early = one.kind is FindingKind.OUTDATED and one.name not in names and one.name not in cases
+        (changed if is_early else remaining).append(one)
+    if changed and not has_report:  # the run may have stopped at a renamed test, before it reached these
+        named = {one.name for one in remaining}
+        remaining += [CheckFinding(kind=FindingKind.OUTDATED, name=one) for one in names if one not in named]
+    return remaining, changed
 
 
 def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[str]:

@@ -73,7 +73,7 @@ class WorkspaceReport:
             "goals": f"### Goals\n\n{_listed(self._goal_lines())}",
             "issues": "\n".join(f"Closes #{number}" for number in self._resolved_issues()),
             "reviews": f"### Reviews\n\n{_listed(self._review_lines()) or 'No agent has reviewed the work.'}",
-            "check": f"### Check\n\n{self._check()}{self._weakened()}",
+            "check": f"### Check\n\n{self._check()}{self._weakened()}{self._changed_tests()}",
             "cost": f"### Cost\n\n{self._cost()}",
         }
 
@@ -162,6 +162,11 @@ class WorkspaceReport:
                 return "\n\n".join(parts)
         has_check = any(_spec_of(job).check for job in self.jobs)
         return "The job ended before its last check." if has_check else "No check is set."
+
+    def _changed_tests(self) -> str:
+        states = (state for job in self.jobs for state in _in_order(job) if state.task.task_id in self.landed)
+        lines = [f"- {inline(name, _FINDING_CHARS)}" for state in states for name in state.changed_tests]
+        return f"\n\nTests that changed with the code:\n\n{_listed(lines)}" if lines else ""
 
     def _weakened(self) -> str:
         """Name the weakened tests right below the check's result, which they qualify."""

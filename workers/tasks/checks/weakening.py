@@ -50,7 +50,9 @@ async def judge_answer(context: Context, proposed: Proposed, check: str) -> Prop
 
 def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Proposed:
     """Return a proposal with what its files show, and with its author's reason."""
-    return replace(proposed, weakened=for_record(judgement.findings, reason), reason=reason)
+    early = () if proposed.terms.has_failed_check else tuple(judgement.tests.edits)
+    weakened = for_record(judgement.findings, reason)
+    return replace(proposed, weakened=weakened, reason=reason, early_test_edits=early)
 
 
 def reason_in(message: str) -> str:

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState
@@ -20,6 +21,7 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import JobMode
 from codeconvoy.workers.git.source import Remote, locate
 
+TESTS_SHOWN = 10
 TROUBLES_SHOWN = 3
 _MERGED = {
     Strategy.THREE_WAY: "by git",
@@ -48,9 +50,7 @@ def summary(view: JobView, now: int, directory: str = "") -> Iterator[tuple[str,
         yield from _results(view)
     if (campaign := view.campaign) is not None:
         yield from campaign_summary(campaign, job.job_id)
-    for state in view.weakening_tasks:
-        yield "weakened", plain(f"by {subject_of(state.task)}")
-        yield from (("", plain(line)) for line in describe_findings(view.weakened_by(state)))
+    yield from _edited_tests(view)
     yield from gate_summary(view)
     for task in view.tasks:
         if task.answer and campaign is None:  # those of a campaign explain what has resisted
@@ -125,6 +125,14 @@ def _overlaps(view: JobView) -> Iterator[tuple[str, str]]:
             yield name, plain(f"'{subject_of(state.task)}' {what} {describe_overlap(overlap)}")
         if (more := len(found) - TROUBLES_SHOWN) > 0:
             yield "", f"and {more} more: convoy watch {view.job.job_id[:SHORT_ID]} -o json"
+
+
+def _edited_tests(view: JobView) -> Iterator[tuple[str, str]]:
+    for state in view.weakening_tasks:
+        yield "weakened", plain(f"by {subject_of(state.task)}")
+        yield from (("", plain(line)) for line in describe_findings(view.weakened_by(state)))
+    if tests := view.changed_tests:
+        yield "adapted", plain(f"tests that changed with the code: {first_names(tests, TESTS_SHOWN)}")
 
 
 def _results(view: JobView) -> Iterator[tuple[str, str]]:

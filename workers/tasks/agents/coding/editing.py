@@ -177,7 +177,7 @@ class EditRound:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (output := await self._check.failure(tree, reconciled.made.edits)):
             objection = failed_check(self._check.commands.setup.check, output)
-            self._weakening.has_failed_check = True
+            await self._weakening.note_failed_check(reconciled.made.edits, self._check.commands.setup)
         if objection is None:
             self._objection = ""
             return reconciled

@@ -13,6 +13,7 @@ from codeconvoy.workers.agents.coding.run import AgentRun
 from codeconvoy.workers.isolation.checkouts.update import FileChange
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.weakening import judge_edits_of, reason_in, with_findings
+from codeconvoy.workers.weakening.judge import Judgement
 
 
 @dataclass(slots=True)
@@ -21,6 +22,8 @@ class WeakeningNotes:
 
     run: AgentRun
     has_failed_check: bool = False
+    early_test_edits: tuple[str, ...] = ()
+    """See `Proposed.early_test_edits`."""
     reason: str = ""
     is_explained: bool = False
     """The reason is about the findings, so a later message on another subject does not replace it."""
@@ -28,6 +31,7 @@ class WeakeningNotes:
     def continue_draft(self, draft: Proposed) -> None:
         """Take over from an earlier round whose edits have not landed."""
         self.has_failed_check, self.reason = draft.terms.has_failed_check, draft.reason
+        self.early_test_edits = draft.early_test_edits
         is_asked_now = self.run.task.terms.was_questioned and not draft.terms.was_questioned
         self.is_explained = bool(draft.weakened and draft.reason) and not is_asked_now
 
@@ -39,11 +43,23 @@ class WeakeningNotes:
         if is_marked or not self.is_explained:
             self.reason, self.is_explained = reason_in(message) or self.reason, is_marked
 
+    async def note_failed_check(self, edits: Sequence[FileChange], setup: CheckSetup) -> None:
+        """Remember how the tests were edited when the check first failed."""
+        if not self._follows_failure:
+            self.early_test_edits = tuple((await self._judge(edits, setup)).tests.edits)
+        self.has_failed_check = True
+
     async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
         """Return the proposal of these edits with its findings."""
-        judgement = await asyncio.to_thread(
-            judge_edits_of, self.run.checkout.tree, edits, setup, self.run.task
-        )
-        if self.has_failed_check:
-            proposed = replace(proposed, terms=replace(proposed.terms, has_failed_check=True))
-        return with_findings(proposed, judgement, self.reason)
+        proposed = with_findings(proposed, await self._judge(edits, setup), self.reason)
+        if not self._follows_failure:
+            return proposed
+        terms = replace(proposed.terms, has_failed_check=True)
+        return replace(proposed, terms=terms, early_test_edits=self.early_test_edits)
+
+    @property
+    def _follows_failure(self) -> bool:
+        return self.has_failed_check or self.run.task.terms.has_failed_check
+
+    async def _judge(self, edits: Sequence[FileChange], setup: CheckSetup) -> Judgement:
+        return await asyncio.to_thread(judge_edits_of, self.run.checkout.tree, edits, setup, self.run.task)

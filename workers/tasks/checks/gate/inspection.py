@@ -70,6 +70,7 @@ class Inspection:
             self.stack.items[position - 1].proposed,
             await self._diff(head, position - 1, position),
         )
+        changed = list[CheckFinding]()
         if basis is Basis.UNCHECKED:  # a later change may mend the rest, and the job would then succeed
             outputs = (run.output for run in self.memory.runs_on(0))
             failures = [test for output in outputs for test in find_failed_tests(output) or [output]]
@@ -86,16 +87,23 @@ class Inspection:
                 for one in await self._by_runs(head, size)
                 if await self._author(head, one, size) == position
             ]
+            early = set(proposed.early_test_edits if proposed.terms.has_failed_check else own.tests.edits)
+            late = [test for digest, test in own.tests.edits.items() if digest not in early]
+            findings, changed = by_runs.split_changed(findings, late, has_report=bool(after.listed))
             evades = bool(findings) and by_runs.evades_failure(
                 own.tests, findings, await self._result(0), after
             )
         terms = msgspec.structs.replace(
             proposed.terms, has_failed_check=proposed.terms.has_failed_check or evades
         )
-        named = (msgspec.structs.replace(one, name=self.checks.redact(one.name)) for one in findings)
         silenced = tuple(one for one in proposed.weakened if one.silences)  # found before it was proposed
-        weakened = for_record(named, proposed.reason) + silenced
-        return msgspec.structs.replace(proposed, weakened=weakened, terms=terms)
+        weakened = self._for_record(findings, proposed.reason) + silenced
+        tests = tuple(one.name for one in self._for_record(changed, ""))
+        return msgspec.structs.replace(proposed, weakened=weakened, changed_tests=tests, terms=terms)
+
+    def _for_record(self, findings: Collection[CheckFinding], reason: str) -> tuple[CheckFinding, ...]:
+        named = (msgspec.structs.replace(one, name=self.checks.redact(one.name)) for one in findings)
+        return for_record(named, reason)
 
     async def _without_idle_skips(self, diff: TestDiff, prefix: int) -> TestDiff:
         if not self._settings.check_report:

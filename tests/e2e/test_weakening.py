@@ -116,7 +116,7 @@ def test_reviewers_are_shown_what_only_the_gate_can_find(scripted, tmp_path):
     ended = scripted.run_job(job(repo, goal, accept={"reviewers": ["judge"]}))
     assert ended["status"] == "succeeded", ended
     comments = [state.result.comments for state in tasks_of(scripted, ended["job_id"], ReviewWork)]
-    assert comments == [(), ("old version fails: pear_test.sh reason: asked for ",)]
+    assert comments == [(), (), ("old version fails: pear_test.sh reason: asked for ",)]
 
 
 def test_a_test_that_was_edited_before_the_check_failed_is_only_listed(scripted, tmp_path):

@@ -32,6 +32,8 @@ UNKNOWN_START = -1
 """The starting snapshot of a proposal that has not recorded one."""
 BRANCH_CHANGE = 0
 """The change number that stands for the difference from the workspace in which a draft was begun."""
+IGNORED = "git ignores it"
+"""The reason of a `LeftOut` that does not keep the other edits from being proposed."""
 MAX_EDITS = 1_000
 MAX_PROPOSAL_BYTES = 8_000_000
 """The limit of all contents of a proposal together. It leaves room in the record for the other fields."""
@@ -306,3 +308,5 @@ class StoredResult(_Record, frozen=True, kw_only=True):
     """If set, this record holds only a part of a draft."""
     output: str = ""
     """If set, this record holds only the output of the commands that a round has run."""
+    named_files: tuple[str, ...] = ()
+    """The ignored or uncommitted files that a notice has named to the agent. None is named twice."""

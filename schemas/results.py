@@ -46,6 +46,10 @@ class Worked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codecon
     """Requests of a coding agent that its sandbox has refused, and hooks that could not run."""
     reply: str = ""
     """The agent's final message in a round with feedback, for its reviewers."""
+    new_files: tuple[str, ...] = ()
+    """The files that a coding agent has created, in this round and in earlier ones."""
+    ignored_files: tuple[str, ...] = ()
+    """The files that a coding agent has written and git ignores. Only its draft holds them."""
 
 
 class Reviewed(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Reviewed"):

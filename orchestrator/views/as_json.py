@@ -39,6 +39,12 @@ def job_json(view: JobView, now: int) -> dict[str, Any]:
         "skipped": job.imported.skipped if job.imported else (),
         "conflicts": view.conflicts,
         "changed": {role: len(paths) for role, paths in view.files_changed.items()},
+        "new_files": view.new_files,
+        "ignored_files": [
+            {"task_id": task_id, "path": path}
+            for task_id, paths in view.ignored_files.items()
+            for path in paths
+        ],
         "tests": view.tests,
         "overlaps": [{"task_id": state.task.task_id, **asdict(one)} for state, one in view.overlaps],
         "troubles": view.troubles,

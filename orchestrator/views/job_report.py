@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.views.decisions import OpenDecision
 from codeconvoy.orchestrator.views.goals import GoalState, GoalView, goals_of
 from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import describe_overlap, job_title, short_goal, subject_of
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.campaign.progress import Pilot
 from codeconvoy.schemas.job.cost import job_cost
@@ -149,6 +150,8 @@ def _warnings(view: JobView) -> Iterator[str]:
             yield f"“{subject_of(state.task)}” has undone the work of others in {describe_overlap(overlap)}"
     if (found := preflight_of(view.job)) is not None and not found.passed:
         yield f"preflight: {found.reason}"
+    for task_id, paths in view.ignored_files.items():
+        yield f"git ignores {first_names(paths, 10)}: only the draft of task {task_id} has these files"
     yield from view.warnings
     if view.job.status is not JobStatus.SUCCEEDED:
         yield from map(str, view.troubles)

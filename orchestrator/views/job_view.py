@@ -143,6 +143,22 @@ class JobView:
         return dict(sorted(found.items()))
 
     @property
+    def new_files(self) -> list[str]:
+        """The changed files that coding agents have created."""
+        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
+        created = {path for result in results for path in result.new_files}
+        return sorted(created & set().union(*self.files_changed.values()))
+
+    @property
+    def ignored_files(self) -> dict[str, tuple[str, ...]]:
+        """The files that coding agents have written and git ignores, by the task whose draft holds them."""
+        return {
+            task_id: state.result.ignored_files
+            for task_id, state in self.job.tasks.items()
+            if isinstance(state.result, Worked) and state.result.ignored_files
+        }
+
+    @property
     def files_approved(self) -> tuple[int, int]:
         """The number of changed files that are approved, and that of all changed files."""
         changed = set().union(*self.files_changed.values())

@@ -278,7 +278,11 @@ def test_a_retry_continues_drafts_and_resolves_their_conflicts(place):
     job_id = submit_until_edited(place, resolves, sed("echo blind >> notes.txt", wait))
     assert "keeps its budget" in place.fleet.convoy("retry", job_id, "--budget", "3").err
     place.fleet.convoy("cancel", job_id).good()
-    place.run(sed("echo theirs >> notes.txt; touch moved; git commit -qam 'Add theirs' -m 'Users need it'"))
+    place.run(
+        sed(
+            "echo theirs >> notes.txt; touch moved; git add .; git commit -qm 'Add theirs' -m 'Users need it'"
+        )
+    )
     ended = place.fleet.convoy("retry", job_id[:8], "-o", "json").good().json()
     tree = place.files(ended["branch"])
     assert ended["retry_of"] == job_id

@@ -109,7 +109,7 @@ class Agent:
             checkout = asyncio.run(checkouts.open("w", directory, newest))
         else:
             checkout, conflicts = asyncio.run(checkouts.reopen(directory, self.former, newest))
-        program: Any = SimpleNamespace(preset=presets()["claude-code"])
+        program: Any = SimpleNamespace(preset=presets()["claude-code"], starts_over=False)
         sandbox, calls = SimpleNamespace(home=session.parents[3]), SimpleNamespace(spent=None)
         run = Scripted(
             program=program,

@@ -251,6 +251,19 @@ def side_work_message(named: str) -> str:
     )
 
 
+def unseen_files_message(ignored: Sequence[str], untracked: Sequence[str]) -> str:
+    """Name the files that may be dropped or added by mistake; empty if there are none."""
+    dropped = (
+        f"git ignores these files, so they will not be part of your change: {listed(ignored)}. Add those "
+        "that the project needs with `git add --force`, and leave the others as they are."
+    )
+    added = (
+        f"You left these new files out of your commit, but they will be part of your change: "
+        f"{listed(untracked)}. Delete those that the project doesn't need, and leave the others as they are."
+    )
+    return "\n\n".join(message for message, paths in ((dropped, ignored), (added, untracked)) if paths)
+
+
 def no_change_message() -> str:
     """Ask an agent that has changed nothing to do the task, or to give a reason."""
     return (

@@ -54,6 +54,8 @@ class Objection:
     """The description for the agent."""
     is_final: bool = False
     """If the agent does not correct it in this round, no further round is paid for."""
+    is_fault: bool = True
+    """False for a notice that the agent may leave as it is. Its turn does not count as failed."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -109,7 +111,8 @@ class AgentRun:
             AgentError: the program failed, or the last turn ended with an objection.
         """
         message, preset = message or description, self.program.preset
-        for _ in range(MAX_TURNS):
+        failed_turns = 0
+        while failed_turns < MAX_TURNS:
             ended = await self._run_turn(description, message, news)
             if failure := failure_of(preset, ended):
                 raise failure
@@ -117,6 +120,7 @@ class AgentRun:
             if not isinstance(verdict, Objection):
                 return verdict
             objection, message = verdict, verdict.message
+            failed_turns += objection.is_fault
         hint = f". {patch_hint(self.task.task_id)}" if objection.is_final else ""
         raise AgentError(f"{preset.title}: {objection.reason}{hint}", retryable=not objection.is_final)
 

@@ -9,12 +9,14 @@ from pathlib import Path
 
 from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.workers.isolation.checkouts.collecting import Collected, collect
+from codeconvoy.workers.isolation.checkouts.ignored_work import IgnoredFile, find_ignored
 from codeconvoy.workers.isolation.checkouts.moving import Moved, Mover, Newer
 from codeconvoy.workers.isolation.checkouts.overlay import Overlay
 from codeconvoy.workers.isolation.checkouts.shared_secrets import SharedSecrets
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.checkouts.update import FileChange, with_edits
 from codeconvoy.workers.isolation.checkouts.working_tree import CheckoutFiles, updating
+from codeconvoy.workers.isolation.sandbox.access_times import TICK_SECONDS
 from codeconvoy.workers.isolation.sandbox.directory import Directory
 
 
@@ -68,6 +70,10 @@ class Checkout:
         """
         return await asyncio.to_thread(collect, self._work, limit)
 
+    def find_ignored(self, made: Collected) -> list[IgnoredFile]:
+        """Return the program's files that git ignores, without caches and build output. Reads files."""
+        return find_ignored(self._work, made)
+
     async def move_to(self, number: int, *, with_markers: bool = False) -> Moved:
         """Bring the checkout to a newer snapshot, with the program's edits on top.
 
@@ -89,7 +95,10 @@ class Checkout:
         """Let `write` add files that are no edits, unless the program changes them or adds them to git."""
         before = await asyncio.to_thread(self._work.list)
         await write()
-        self._work.known.note_generated((await asyncio.to_thread(self._work.list)).files, before.files)
+        after = await asyncio.to_thread(self._work.list)
+        self._work.known.note_generated(after.files, before.files)
+        self._work.known.note_prepared(after.ignored)
+        await asyncio.sleep(TICK_SECONDS)  # every later change has a later time
 
     def write_edits(self, edits: Collection[FileChange]) -> None:
         """Write and delete files while no program runs. They count even if git would ignore them.

@@ -3,7 +3,7 @@
 import os
 import stat
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -38,6 +38,10 @@ class Collected:
     """Files that were only read together with many others."""
     left_out: Mapping[str, str]
     """Files that can't be proposed, with the reason. If that is `TOO_LARGE`, the edits are not whole."""
+    ignored: Collection[str] = ()
+    """Files and folders that git ignores, without the contents of these folders."""
+    untracked: Sequence[str] = ()
+    """New files among the edits that the program has not added to git."""
 
 
 class Differences(NamedTuple):
@@ -64,6 +68,8 @@ def collect(work: CheckoutFiles, limit: int) -> Collected:
         },
         searched=frozenset(work.known.reads.searched - reads.keys() - edited),
         left_out={**made.left_out, **_unusable_git_state(work)},
+        ignored=listing.ignored,
+        untracked=[one.path for one in made.changes if not (one.before or one.path in work.index.added)],
     )
 
 

@@ -1,9 +1,11 @@
 """Remembers which version of each file a checkout holds, and which version its program has read."""
 
 import os
+import time
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from codeconvoy.workers.isolation.checkouts.names import parents_of
 from codeconvoy.workers.isolation.checkouts.snapshots import SnapshotTree
 from codeconvoy.workers.isolation.sandbox.access_times import Reads
 
@@ -24,6 +26,8 @@ class KnownVersions:
         """Files that held the snapshot's content when they were stamped."""
         self._generated: dict[str, _Stamp] = {}
         """Files that `prepare` has made and that git doesn't ignore."""
+        self._prepared, self._prepared_ns = frozenset[str](), 0
+        """Ignored files and folders that `prepare` has made, and the time when they were complete."""
 
     def note_untouched(self, files: Mapping[str, os.stat_result]) -> None:
         """Note that these files hold the snapshot's content."""
@@ -46,6 +50,15 @@ class KnownVersions:
     def is_generated(self, path: str, about: os.stat_result) -> bool:
         """Whether a file was generated, and has not changed since."""
         return self._generated.get(path) == (about.st_ino, about.st_mtime_ns)
+
+    def note_prepared(self, ignored: Iterable[str]) -> None:
+        """Note that these ignored files and folders were generated, as they are now."""
+        self._prepared, self._prepared_ns = frozenset(ignored), time.time_ns()
+
+    def is_prepared(self, path: str, about: os.stat_result) -> bool:
+        """Whether an ignored file was generated. In a generated folder, only unchanged files count."""
+        is_old = about.st_ctime_ns <= self._prepared_ns
+        return path in self._prepared or (is_old and not self._prepared.isdisjoint(parents_of(path)))
 
     def read_in(self, tree: SnapshotTree) -> Mapping[str, int]:
         """Return the snapshot in which each file was read. If reads are not recorded, all files count."""

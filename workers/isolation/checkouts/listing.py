@@ -36,6 +36,8 @@ class Listing:
     """Paths that the repository can't hold, each with the reason."""
     work_trees: list[str] = field(default_factory=list)
     """Folders that `git worktree add` has made, each with a final slash. They are copies of the project."""
+    ignored: set[str] = field(default_factory=set)
+    """Files and folders that git ignores, without the contents of these folders."""
 
     def original(self, path: str) -> str:
         """Return the path that a file of a linked work tree is a copy of; any other path as it is."""
@@ -147,6 +149,7 @@ class _Walk:
                 self.found.left_out[path[:MAX_PATH_BYTES]] = f"its path is over {MAX_PATH_BYTES} bytes"
                 return False
             if path not in self._wanted and self._rules.is_ignored(path, is_folder=is_folder):
+                self.found.ignored.add(path)
                 return False
         if is_folder:
             return True

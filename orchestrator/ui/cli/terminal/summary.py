@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.job_view import JobView
 from codeconvoy.orchestrator.views.titles import describe_link, describe_overlap, subject_of
 from codeconvoy.schemas.budget import NANO, dollars
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.findings import describe_findings
 from codeconvoy.schemas.job.preflight import preflight_of
 from codeconvoy.schemas.job.state import JobState
@@ -21,6 +22,7 @@ from codeconvoy.schemas.job_spec import JobMode
 from codeconvoy.workers.git.source import Remote, locate
 
 TROUBLES_SHOWN = 3
+FILES_SHOWN = 10
 _MERGED = {
     Strategy.THREE_WAY: "by git",
     Strategy.STRUCTURAL: "by structure",
@@ -127,12 +129,28 @@ def _overlaps(view: JobView) -> Iterator[tuple[str, str]]:
             yield "", f"and {more} more: convoy watch {view.job.job_id[:SHORT_ID]} -o json"
 
 
+def _files(view: JobView) -> Iterator[tuple[str, str]]:
+    """Yield the files that agents have added, and those that the branch lacks because git ignores them."""
+    if new := view.new_files:
+        yield "new", plain(first_names(new, FILES_SHOWN))
+    ignored = list(view.ignored_files.items())
+    for task_id, paths in ignored[:TROUBLES_SHOWN]:
+        yield "ignored", plain(first_names(paths, FILES_SHOWN))
+        yield "", f"not on the branch, but in `convoy task show {task_id[:SHORT_ID]} --diff`"
+    if (more := len(ignored) - TROUBLES_SHOWN) > 0:
+        yield (
+            "",
+            f"and those of {counted(more, 'more task')}: convoy watch {view.job.job_id[:SHORT_ID]} -o json",
+        )
+
+
 def _results(view: JobView) -> Iterator[tuple[str, str]]:
     """Yield the rows about changes, merges, reviews and tests."""
     job, changed = view.job, view.files_changed
     roles = ", ".join(f"{role} {len(paths)}" for role, paths in changed.items())
     total = len(set().union(*changed.values()))
     yield "changed", f"{total} file{'s' * (total != 1)}" + (f": {roles}" if roles else "")
+    yield from _files(view)
     if resolved := job.tally.resolved:
         merged = sorted(resolved.items(), key=lambda one: -one[1])
         ways = ", ".join(f"{count} {_MERGED[Strategy(name)]}" for name, count in merged)

@@ -130,8 +130,12 @@ def left_out_patches(checkout: Checkout, reasons: Mapping[str, str], room: int) 
         for path, reason in sorted(reasons.items()):
             patch = _patch(checkout, directory, path, room)
             room -= len(patch)
-            name = checkout.secrets.safe_name(path).encode(errors="backslashreplace").decode()
-            yield LeftOut(path=name, reason=reason, patch=patch)
+            yield LeftOut(path=stored_name(checkout, path), reason=reason, patch=patch)
+
+
+def stored_name(checkout: Checkout, path: str) -> str:
+    """Return a path as a record may hold it: valid UTF-8, and without a secret."""
+    return checkout.secrets.safe_name(path).encode(errors="backslashreplace").decode()
 
 
 def _patch(checkout: Checkout, directory: Directory, path: str, room: int) -> bytes:

@@ -40,6 +40,7 @@ from codeconvoy.workers.tasks.agents.coding.check import AgentCheck
 from codeconvoy.workers.tasks.agents.coding.drafts import collect_unfinished, load_draft, storing_draft
 from codeconvoy.workers.tasks.agents.coding.others_work import OthersWork, Reconciled, purpose_of
 from codeconvoy.workers.tasks.agents.coding.runs import AgentRuns, Tools
+from codeconvoy.workers.tasks.agents.coding.unseen_files import UnseenFiles
 from codeconvoy.workers.tasks.agents.coding.weakening_notes import WeakeningNotes
 from codeconvoy.workers.tasks.agents.concurrent_work import read_earlier_start
 from codeconvoy.workers.tasks.agents.proposals import edit_of, proposal_of
@@ -125,6 +126,7 @@ class EditRound:
         """The commit message of the continued draft."""
         self._knows_red_head = False
         self._weakening = WeakeningNotes(run)
+        self._unseen = UnseenFiles(run.checkout)
         follow_ups = (one.text for one in reversed(self.task.messages) if one.is_follow_up)
         self._goal = next(follow_ups, self.task.goal)
         """The commit message if the agent commits nothing."""
@@ -173,6 +175,8 @@ class EditRound:
         reconcile = partial(self.others.reconcile, await self.checkout.collect())
         reconciled = await retry_while_unavailable(reconcile, READ_SECONDS, "reading the workspace's changes")
         objection, tree = await self._find_fault(ended, reconciled), self.checkout.tree
+        # Before the check, which lacks the ignored files and may fail for that.
+        objection = await self._add_unseen_files(objection, reconciled.made)
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (output := await self._check.failure(tree, reconciled.made.edits)):
@@ -184,6 +188,17 @@ class EditRound:
         await self.others.hand_back(reconciled)
         self._objection = "\n\n".join(filter(None, (objection.message, reconciled.notice)))
         return replace(objection, message=self._objection)
+
+    async def _add_unseen_files(self, objection: Objection | None, made: Collected) -> Objection | None:
+        """Add the notice of ignored and uncommitted files to an objection, or give it a turn of its own."""
+        if not (objection or made.edits):  # it has only answered, or found nothing to do
+            return None
+        notice = await asyncio.to_thread(self._unseen.take_notice, made)
+        if not notice or self.run.program.starts_over:
+            return objection
+        if objection is None:
+            return Objection("it has left ignored or uncommitted files", notice, is_fault=False)
+        return replace(objection, message=f"{objection.message}\n\n{notice}")
 
     async def _apply_hooks(
         self, hooks: AgentHooks, reconciled: Reconciled
@@ -256,6 +271,7 @@ class EditRound:
         draft, session = stored.proposal.payload, stored.session
         if session is not None:
             self.run.restore_session(session)
+        self._unseen.continue_draft(stored)
         changed = await self._recall(stored, draft) if isinstance(draft, Proposed) else {}
         notice = await self.others.explain_conflicts(self.run.conflicts)
         is_own = stored.proposal.task_id == self.task.task_id
@@ -307,6 +323,7 @@ class EditRound:
         reply = self.run.answer or ("" if made.edits else self.run.summary)
         to_reviewers = (self.run.summary or self.run.answer) if self._work.feedback else ""
         result = Worked(summary=reply, delivered=self.run.inbox.delivered, reply=to_reviewers)
+        result = await asyncio.to_thread(self._unseen.add_to, result, made)
         answer = Edits((), title_of(message), self.run.usage, message, reply)
         edits = [edit_of(self.task, change, await self._offset_of_base(change)) for change in made.edits]
         proposed = proposal_of(
@@ -346,7 +363,8 @@ class EditRound:
             is_draft=True,
             session=await asyncio.to_thread(self.run.read_session, self.others.known),
             objection=clean_text(objection, redact, MAX_OBJECTION_CHARS),
-            left_out=left_out,
+            left_out=(*left_out, *self._unseen.ignored),
+            named_files=self._unseen.named,
         )
         try:
             await writer.store_draft(draft)

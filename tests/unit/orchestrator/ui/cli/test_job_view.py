@@ -117,6 +117,20 @@ def test_the_answer_of_an_agent_that_has_edited_nothing_is_shown() -> None:
     assert dict(summary(JobView(after), 0))["answer"] == "Why is it slow?: It is not."
 
 
+def test_new_files_and_ignored_ones_are_listed() -> None:
+    world = JobWorld(spec(files=(), tasks=(TaskSpec(role="codex"),), pipeline=EDITS_ONLY))
+    world.imports()
+    task, _ = world.one(EditWork)
+    result = Worked(new_files=("new.py", "of_an_earlier_job.py"), ignored_files=("lib/a.js",))
+    world.answer(task, result=result, changed=["new.py", "old.py"])
+    rows, values = list(summary(JobView(world.state), 0)), job_json(JobView(world.state), 0)
+    at = rows.index(("new", "new.py"))
+    assert rows[at + 1] == ("ignored", "lib/a.js")
+    assert f"`convoy task show {task.task_id[:8]} --diff`" in rows[at + 2][1]
+    assert values["new_files"] == ["new.py"]
+    assert values["ignored_files"] == [{"task_id": task.task_id, "path": "lib/a.js"}]
+
+
 def test_the_time_of_the_end_stays() -> None:
     world = finished()
     assert JobView(world.state).elapsed_seconds(world.now + 10**9) == 65.0

@@ -3,6 +3,7 @@
 import asyncio
 import http.server
 import os
+import socket
 import threading
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.isolation.checkouts import preparation
 from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
+from codeconvoy.workers.isolation.sandbox import addresses
 from codeconvoy.workers.isolation.sandbox.command_log import CommandLog
 from codeconvoy.workers.tasks.checks.check_setup import CheckSetup
 from codeconvoy.workers.tasks.checks.preflight.preflight import run_preflight
@@ -157,3 +159,23 @@ def test_the_preflight_names_the_network_and_the_retries(project, mirror):
     assert "HTTP Error 503" in result.reason
     assert "network" in result.remedy
     assert "retried 2 times" in result.remedy
+
+
+def test_a_name_server_that_does_not_answer_is_a_failure_of_the_network(project, monkeypatch):
+    async def look_up(host):
+        raise socket.gaierror(socket.EAI_AGAIN, "no answer")
+
+    monkeypatch.setattr(preparation, "RETRY_SECONDS", (0, 0))
+    monkeypatch.setattr(addresses, "_look_up", look_up)
+    project.preparations = preparation.Preparations(project.root)  # without this machine's proxy
+    with pytest.raises(DownloadFailed, match="no answer"):
+        project.prepare("python3 -c 'import urllib.request as r; r.urlopen(\"http://index.test/\")'")
+
+
+def test_a_package_without_versions_is_retried_but_may_be_an_edits_fault(project, monkeypatch):
+    monkeypatch.setattr(preparation, "RETRY_SECONDS", (0, 0))
+    log = CommandLog()
+    with pytest.raises(AgentError, match="no such package, or the package index is down") as raised:
+        asyncio.run(project.preparations.get("echo '(from versions: none)'; false", project.tree(), log=log))
+    assert not isinstance(raised.value, DownloadFailed)
+    assert b"attempt 3 of 3" in log.content()

@@ -6,6 +6,8 @@ from codeconvoy.schemas.errors import AgentError
 
 RETRY_SECONDS = (2.0, 8.0)
 """The pause before each further attempt."""
+NO_VERSIONS = "from versions: none"
+"""pip prints this if its index answers with an error, but also if the package does not exist."""
 _TRANSIENT = re.compile(
     r"E(?:CONN(?:RESET|REFUSED|ABORTED)|(?:SOCKET)?TIMEDOUT|AI_AGAIN|NETUNREACH|INTEGRITY|429|50[0234])\b"
     r"|connection (?:was )?(?:reset|refused|aborted|closed|broken|timed out)|socket hang up|broken pipe"
@@ -14,8 +16,7 @@ _TRANSIENT = re.compile(
     r"|temporary failure in name resolution|spurious network error|transfer closed|premature end of"
     r"|(?:HTTP\S*|status|code|error|response|got)\W{1,4}(?:408|429|50[0234])\b"
     r"|bad gateway|service (?:temporarily )?unavailable|gateway time-?out|too many requests"
-    r"|could not resolve host|name or service not known|ENOTFOUND|network is unreachable|no route to host"
-    r"|too many (?:429|50[0234]) error responses"
+    rf"|too many (?:429|50[0234]) error responses|{NO_VERSIONS}(?![\s\S]*can't connect to)"
     r"|500 internal server error|codeconvoy: can't connect to",
     re.IGNORECASE,
 )

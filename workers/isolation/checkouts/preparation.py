@@ -13,6 +13,7 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.excerpts import last_lines
 from codeconvoy.workers.isolation.checkouts.build_caches import WarmStart
 from codeconvoy.workers.isolation.checkouts.download_failures import (
+    NO_VERSIONS,
     RETRY_SECONDS,
     DownloadFailed,
     transient_failure,
@@ -169,7 +170,14 @@ class Preparations:
                     f"a download failed ({error.cause}); {attempts} in {seconds:.0f} s"
                 )
             await asyncio.sleep(seconds)
-        return await self._make(replace(run, log=CommandLog(run.log.write)), older)
+        try:
+            return await self._make(replace(run, log=CommandLog(run.log.write)), older)
+        except DownloadFailed as error:
+            if error.cause != NO_VERSIONS:
+                raise
+            # An edit may have named the package, so the failure is not put down to the network.
+            doubt = "Retries did not help: either there is no such package, or the package index is down"
+            raise AgentError(f"{error.failure}\n{doubt}") from error
 
     async def _make(self, run: _Run, older: Prepared | None) -> Prepared:
         """Run the command on a fresh checkout, with the downloads of an earlier run."""

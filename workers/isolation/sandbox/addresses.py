@@ -25,6 +25,9 @@ async def permitted_address(
         port: on that host.
         refused: hosts that are not reached, by whatever name.
         by_proxy: the worker's own proxy makes the connection. Often only that proxy can resolve public names.
+
+    Raises:
+        OSError: no name server answers, as when the network is down.
     """
     if port not in WEB_PORTS or host.rstrip(".") in refused:
         return None
@@ -34,7 +37,9 @@ async def permitted_address(
             here.update(await _look_up(name))
     try:
         found = await _look_up(host)
-    except OSError:
+    except OSError as error:
+        if error.errno == socket.EAI_AGAIN and not by_proxy:
+            raise
         return host if by_proxy and "." in host.strip(".") else None
     return choose_address(found, here)
 

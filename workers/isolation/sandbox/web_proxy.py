@@ -150,7 +150,10 @@ class WebProxy:
         proxy = self._web.proxy_for(origin)
         address: str | None = origin.host
         if not (self._web.is_mirror(origin) or origin in self._vendors):
-            address = await permitted_address(origin.host, origin.port, self._refused, by_proxy=bool(proxy))
+            with _reaching(origin):
+                address = await permitted_address(
+                    origin.host, origin.port, self._refused, by_proxy=bool(proxy)
+                )
         if address is None:
             remedy = "If it is a mirror, add its URL to CONVOY_SANDBOX_MIRRORS"
             reason = f"'{origin.address}' is not a public web server. {remedy}"

@@ -280,3 +280,16 @@ def test_a_budget_takes_any_model_and_a_login() -> None:
     check(changed(budget=Budget(usd=5.0)), {**ROLES, "generator": model})
     subscribed = replace(model, provider="agent", options={"preset": "codex", "login": "~/.codex"})
     check(changed(budget=Budget(tokens=1_000)), {**ROLES, "generator": subscribed})
+
+
+@pytest.mark.parametrize(
+    ("prepare", "glob", "fields"),
+    [
+        ("make", "../*.lock", []),
+        ("make", "../../*.lock", ["prepare_inputs[0]"]),
+        ("make", "!*.md", ["prepare_inputs[0]"]),
+        ("", "*.lock", ["prepare_inputs"]),
+    ],
+)
+def test_prepare_inputs_are_globs_inside_the_repository(prepare: str, glob: str, fields: list[str]) -> None:
+    assert fields_of(changed(prepare=prepare, prepare_inputs=(glob,), directory="web")) == fields

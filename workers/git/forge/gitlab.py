@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode
 import msgspec
 from typing_extensions import override
 
-from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.git.forge.api import ForgeApi, ForgeRefusal, skipping
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.forge.api import SERVICE, ForgeApi, ForgeRefusal, skipping
 from codeconvoy.workers.git.forge.common import has_bot_name
 from codeconvoy.workers.git.forge.gitlab_pipelines import PipelineJson, PipelineReader, script_output
 from codeconvoy.workers.git.forge.protocol import (
@@ -31,6 +31,9 @@ _DRAFT = "Draft: "
 _DRAFT_PREFIX = re.compile(r"\A(?:(?:\[draft\]|\(draft\)|draft:)\s*)+", re.IGNORECASE)
 _ENDED = {"merged": PullRequestState.MERGED, "closed": PullRequestState.CLOSED}
 _HUNK_LINES = 4
+_UNKNOWN_BRANCH = re.compile(r"source_branch\W+does not exist")
+_BRANCH_WAITS = (1, 2, 4, 8, 15, 30, 30, 30)
+"""Seconds between tries. GitLab learns of a push in the background, and refuses its branch until then."""
 
 
 class _User(msgspec.Struct, frozen=True):
@@ -226,9 +229,17 @@ class GitLabForge(Forge):
             # Without it, a fork's merge request may go to the project that it was forked from.
             "target_project_id": (await self._api.read(self._path, _Project)).id,
         }
-        return (
-            await self._api.write("POST", f"{_path_of(head)}/merge_requests", data, _MergeRequest)
-        ).convert()
+        path, waits = f"{_path_of(head)}/merge_requests", iter(_BRANCH_WAITS)
+        while True:
+            try:
+                return (await self._api.write("POST", path, data, _MergeRequest)).convert()
+            except ForgeRefusal as refusal:
+                if not _UNKNOWN_BRANCH.search(refusal.reason):
+                    raise
+                if (seconds := next(waits, None)) is None:
+                    reason = f"{head} does not show the branch {branch} {sum(_BRANCH_WAITS)} s after its push"
+                    raise Unavailable(SERVICE, reason, "Wait until GitLab shows it") from refusal
+            await self._api.sleep(seconds)
 
     @override
     async def set_body(self, pull: PullRequest, body: str) -> None:

@@ -1,12 +1,14 @@
 """The client of GitLab, against a stub."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
 from codeconvoy.orchestrator.actions.pull_requests.feedback import read_feedback
 from codeconvoy.orchestrator.actions.pull_requests.issues import read_issues
-from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.git.forge.api import ForgeApi
 from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import CodeLocation, PullRequestState, RepositoryName
 from tests.support.forge_stub import TOKEN, Failure, Reply
@@ -61,6 +63,23 @@ def test_a_draft_from_a_fork_is_opened_found_and_marked_ready(stub):
     with pytest.raises(BadInput, match=r"HTTP 409: .*already exists"):
         opened(stub, FORK)
     assert {header for _, _, header in stub.requests} == {f"Bearer {TOKEN}"}
+
+
+def test_a_branch_that_gitlab_does_not_know_yet_is_waited_for(stub, monkeypatch):
+    monkeypatch.setattr(ForgeApi, "sleep", sleep := AsyncMock())
+    stub.failures = [Failure("POST", Reply(400, {"message": {"target_branch": ["does not exist"]}}))]
+    with pytest.raises(BadInput, match="target_branch"):
+        opened(stub)
+    sleep.assert_not_called()
+
+    unknown = Reply(400, {"message": {"source_branch": ["does not exist"]}})
+    stub.failures = [Failure("POST", unknown, 99)]
+    with pytest.raises(Unavailable, match="does not show the branch convoy/x"):
+        opened(stub)
+    assert sum(call.args[0] for call in sleep.call_args_list) == 120
+
+    stub.failures = [Failure("POST", unknown, 3)]
+    assert opened(stub).number == len(stub.merge_requests) == 1
 
 
 @pytest.mark.parametrize(("state", "ours"), [("locked", "open"), ("merged", "merged"), ("closed", "closed")])

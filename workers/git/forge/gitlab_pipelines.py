@@ -11,10 +11,8 @@ from codeconvoy.workers.git.forge.protocol import FailedCheck
 
 _MAX_DEPTH = 2
 """GitLab's own limit for the nesting of child pipelines."""
-_NOT_THE_CODE = (
-    *("api_failure", "runner_system_failure", "runner_unsupported", "no_matching_runner"),
-    *("scheduler_failure", "stuck_or_timeout_failure", "data_integrity_failure", "ci_quota_exceeded"),
-)
+_CAUSED_BY_CODE = ("script_failure", "job_execution_timeout", "trace_size_exceeded")
+"""GitLab keeps adding other reasons. `server_timeout_running` means that the runner has gone silent."""
 _TIMESTAMP = re.compile(r"(\n?)^\d{4}-\d\d-\d\dT[\d:.]+Z [0-9a-f]{2}[OE]([ +])", re.MULTILINE)
 _SECTION = re.compile(r"section_(?:start|end):\d+:[\w.-]+(?:\[[^\]\n]*\])?\r?")
 _SCRIPT_END = re.compile(r"section_end:\d+:(?:step|build)_script")
@@ -93,7 +91,7 @@ class PipelineReader:
         triggers = await read(f"{project}/pipelines/{pipeline.id}/bridges", _Job)
         found = []
         for job in (job for job in jobs if job.is_red):
-            if job.failure_reason in _NOT_THE_CODE:
+            if job.failure_reason and job.failure_reason not in _CAUSED_BY_CODE:
                 self.skipped.append(f"job {prefix + job.name!r}, which has failed with {job.failure_reason}")
             else:
                 found.append(self._check(job, prefix, f"{project}/jobs/{job.id}/trace"))

@@ -181,6 +181,17 @@ def test_failed_jobs_of_the_pipeline_and_of_its_children(stub):
     assert feedback(stub, pull).items == []
 
 
+def test_only_a_failure_that_the_code_can_cause_starts_work(stub):
+    pull, pipeline = with_pipeline(stub)
+    ours = ["script_failure", "job_execution_timeout", "trace_size_exceeded"]
+    others = ["stuck_pending_no_matching_runners", "runner_interrupted", "a_reason_of_next_year"]
+    for reason in (*ours, *others):
+        stub.job(pipeline, reason, failure_reason=reason)
+    found = feedback(stub, pull)
+    assert [item.title.split()[-1] for item in found.items] == ours
+    assert [line.split()[-1] for line in found.skipped] == others
+
+
 @pytest.mark.parametrize(
     ("ref", "parent", "counts"),
     [

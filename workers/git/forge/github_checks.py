@@ -1,7 +1,7 @@
 """Reads the CI results of a commit on GitHub: commit statuses, check runs, and the jobs of Actions."""
 
 import re
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Container, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -13,7 +13,11 @@ from codeconvoy.workers.git.forge.protocol import FailedCheck
 
 _ACTIONS = "github-actions"
 _FAILED = ("failure", "timed_out")
-_NO_VERDICT = ("skipped", "cancelled")
+_CANCELLED = "cancelled"
+_RED = (*_FAILED, _CANCELLED)
+_NO_VERDICT = ("skipped", _CANCELLED)
+_OUT_OF_TIME = "exceeded the maximum execution time"
+"""Actions cancels a job at its time limit. Only an annotation tells that from other cancellations."""
 _TIMESTAMP = re.compile(r"(?m)^\ufeff?\d{4}-\d\d-\d\dT[\d:.]+Z ")
 
 
@@ -105,7 +109,7 @@ class GitHubChecks:
         with skipping("check runs of other apps than GitHub Actions", skipped):
             return found + await self._failed_check_runs(commit, skipped)
         with skipping("jobs of GitHub Actions", skipped):  # a fine-grained token can't read check runs
-            found += await self._failed_jobs(commit)
+            found += await self._failed_jobs(commit, skipped)
         return found
 
     async def output_of(self, check: FailedCheck) -> str:
@@ -113,10 +117,9 @@ class GitHubChecks:
         lines: list[str] = []
         if check.run:
             with skipping("annotations", lines):
-                path = f"{self.path}/check-runs/{check.run}/annotations"
                 lines += [
                     f"{one.path}:{one.start_line}: {one.message}"
-                    for one in await self.api.read_pages(path, _Annotation)
+                    for one in await self._annotations(check.run)
                     if one.annotation_level == "failure"
                 ]
         if check.log:
@@ -127,12 +130,14 @@ class GitHubChecks:
         # The filter holds only within a check suite, and each run of a workflow has a suite of its own.
         path = f"{self.path}/commits/{commit}/check-runs?filter=latest"
         runs = await self.api.read_pages(path, _CheckRun, "check_runs")
-        red = {run.name for run in runs if run.conclusion in _FAILED and run.slug == _ACTIONS}
+        red = {run.name for run in runs if run.conclusion in _RED and run.slug == _ACTIONS}
         workflows: dict[int | None, Hashable] = {}
         if sum(run.name in red for run in runs) > len(red):
             with skipping("workflows of checks with the same name", skipped):
                 workflows = {run.check_suite_id: run.workflow for run in await self._workflow_runs(commit)}
         jobs = [((run.slug, workflows.get(run.batch)), run.batch, run) for run in runs]
+        still_red = _still_red(jobs)
+        late = {run.id for run in still_red if await self._has_run_out_of_time(run, skipped)}
         return [
             FailedCheck(
                 run.name,
@@ -142,10 +147,19 @@ class GitHubChecks:
                 run.id,
                 self._log_of(run) if run.slug == _ACTIONS else "",
             )
-            for run in _still_failing(jobs)
+            for run in _failed_among(still_red, late, skipped)
         ]
 
-    async def _failed_jobs(self, commit: str) -> list[FailedCheck]:
+    async def _has_run_out_of_time(self, run: _CheckRun, skipped: list[str]) -> bool:
+        if run.conclusion == _CANCELLED and run.slug == _ACTIONS:
+            with skipping(f"annotations of {run.name!r}", skipped):
+                return any(_OUT_OF_TIME in (one.message or "") for one in await self._annotations(run.id))
+        return False
+
+    async def _annotations(self, run: int) -> Sequence[_Annotation]:
+        return await self.api.read_pages(f"{self.path}/check-runs/{run}/annotations", _Annotation)
+
+    async def _failed_jobs(self, commit: str, skipped: list[str]) -> list[FailedCheck]:
         runs, jobs = await self._workflow_runs(commit), list[tuple[Hashable, int, _Job]]()
         suspects = {run.workflow for run in runs if run.conclusion not in ("success", "skipped")}
         for run in runs:
@@ -154,7 +168,7 @@ class GitHubChecks:
                 jobs += [(run.workflow, run.id, job) for job in await self.api.read_pages(path, _Job, "jobs")]
         return [
             FailedCheck(job.name, commit, job.html_url or "", "", log=self._log_of(job))
-            for job in _still_failing(jobs)
+            for job in _failed_among(_still_red(jobs), (), skipped)
         ]
 
     async def _workflow_runs(self, commit: str) -> Sequence[_WorkflowRun]:
@@ -165,16 +179,29 @@ class GitHubChecks:
         return f"{self.path}/actions/jobs/{job.id}/logs"
 
 
-def _still_failing(jobs: Iterable[tuple[Hashable, int, J]]) -> list[J]:
-    """Return the failed jobs that none of the same origin and name in a newer run has replaced.
+def _still_red(jobs: Iterable[tuple[Hashable, int, J]]) -> list[J]:
+    """Return the failed and cancelled jobs that no newer run of the same origin and name has replaced.
 
     Each job comes with its origin and its run. Within a run, the jobs of a matrix may share a name.
     """
     ordered = sorted(jobs, key=lambda one: one[2].id)
-    newest = {(origin, job.name): run for origin, run, job in ordered if job.conclusion not in _NO_VERDICT}
-    return [
-        job for origin, run, job in ordered if job.conclusion in _FAILED and newest[origin, job.name] == run
-    ]
+    newest = {
+        (origin, job.name): (run, job.id) for origin, run, job in ordered if job.conclusion not in _NO_VERDICT
+    }
+    found = []
+    for origin, run, job in ordered:
+        newest_run, newest_id = newest.get((origin, job.name), (run, job.id))
+        if job.conclusion in _RED and (run == newest_run or job.id > newest_id):
+            found.append(job)
+    return found
+
+
+def _failed_among(red: Sequence[J], late: Container[int], skipped: list[str]) -> list[J]:
+    """Return the jobs that have failed or, by their ids, run out of time. Add the others to `skipped`."""
+    failed = [job for job in red if job.conclusion in _FAILED or job.id in late]
+    others = {job.name for job in red} - {job.name for job in failed}
+    skipped += (f"check {name!r}, which was cancelled" for name in sorted(others))
+    return failed
 
 
 def _up_to_last_error(log: str) -> str:

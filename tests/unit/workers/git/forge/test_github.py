@@ -273,6 +273,34 @@ def test_only_the_newest_run_of_each_workflow_counts(stub, refused):
     assert failed_jobs() == []
 
 
+def test_a_job_that_was_cancelled_at_its_time_limit_has_failed(stub):
+    pull, message = opened(stub), "The job has exceeded the maximum execution time of 1h0m0s"
+    stub.annotations = [
+        {"path": ".github", "start_line": 1, "annotation_level": "failure", "message": message}
+    ]
+    run_workflow(stub, 1, "success")
+    run_workflow(stub, 1, "cancelled")
+    run_workflow(stub, 2, "success")
+    stub.failures = [Failure("/logs", Reply(200, b"test_slow"))]
+    found = feedback(stub, pull)
+    [item] = found.items
+    assert item.text.endswith(f"{message}\ntest_slow") and found.skipped == []
+    run_workflow(stub, 1, "success")
+    assert feedback(stub, pull).items == []
+
+
+@pytest.mark.parametrize("refused", [(), ("/check-runs",), ("/annotations",)])
+def test_another_cancelled_job_is_named_until_a_newer_run_replaces_it(stub, refused):
+    pull, named = opened(stub), "check 'tests', which was cancelled"
+    refuse(stub, *refused)
+    stub.annotations = [{"path": ".github", "start_line": 1, "message": "The run was canceled by @ann."}]
+    run_workflow(stub, 1, "cancelled")
+    found = feedback(stub, pull)
+    assert found.items == [] and named in found.skipped
+    run_workflow(stub, 1, None)
+    assert named not in feedback(stub, pull).skipped
+
+
 def test_failed_jobs_of_one_name_share_a_message(stub):
     pull = opened(stub)
     run_workflow(stub, 1, "failure")

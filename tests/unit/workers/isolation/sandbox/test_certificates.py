@@ -1,0 +1,21 @@
+"""The system's certificate authorities are found where each distribution keeps them."""
+
+import pytest
+import trustme
+
+from codeconvoy.workers.isolation.sandbox import certificates
+from codeconvoy.workers.isolation.toolchains.mirrors import WebAccess
+
+
+@pytest.mark.parametrize(
+    "bundle", ["etc/ssl/certs/ca-certificates.crt", "etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"]
+)
+def test_a_companys_authority_is_trusted_beside_the_systems(tmp_path, monkeypatch, bundle):
+    moved = [f"{tmp_path}{path}" for path in certificates._SYSTEM_BUNDLES]
+    monkeypatch.setattr(certificates, "_SYSTEM_BUNDLES", moved)
+    public, company = tmp_path / bundle, tmp_path / "company.pem"
+    public.parent.mkdir(parents=True)
+    for path in (public, company):
+        path.write_bytes(trustme.CA().cert_pem.bytes())
+    found = certificates.Certificates(WebAccess(certificates=(str(company),)))
+    assert found.bundle() == public.read_bytes() + company.read_bytes()

@@ -49,11 +49,12 @@ def plan_container(
     for target, source in sorted(files.sources.items()):
         if not any(map(target.is_relative_to, (*written, *read))):
             read[target] = source
-    for path in (*written, *read, *read.values()):
+    for path in (*written, *read, *read.values(), *files.writable.values()):
         if ":" in str(path):
             raise BadInput("container", f"{str(path)!r} can't be mounted", "Use a path without a colon")
     mounts = [f"{name}:{DATA}", *(f"{path}:{path}" for path in written)]
     mounts += (f"{source}:{target}:ro" for target, source in read.items())
+    mounts += (f"{source}:{target}" for target, source in files.writable.items())
     named = re.split(r"\s*,\s*", environment.get("CONVOY_SANDBOX_VARIABLES", ""))
     variables = {
         key: value

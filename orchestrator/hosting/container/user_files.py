@@ -38,6 +38,8 @@ _NAMING_FILES = (
     *("GOOGLE_APPLICATION_CREDENTIALS", "PIP_CONFIG_FILE", "UV_CONFIG_FILE", "GOENV", "NETRC"),
     *("NPM_CONFIG_USERCONFIG", "npm_config_userconfig"),
 )
+_AWS_TOKEN_CACHES = ("sso/cache", "login/cache")
+"""botocore fails if it can't save a token that it has renewed. A copy would miss the user's next login."""
 _LINK_DEPTH = 3
 """As deep as `skills/NAME/SKILL.md`."""
 
@@ -50,6 +52,8 @@ class UserFiles:
     """By their path in the container. They have no symlinks: an engine on a Mac resolves those in its VM."""
     variables: dict[str, str] = field(default_factory=dict)
     """The variables that name some of them, with the paths that they have in the container."""
+    writable: dict[Path, Path] = field(default_factory=dict)
+    """Folders within `sources` that it may also write, in the same form."""
 
 
 def find_user_files(settings: Settings, environment: Mapping[str, str], git: Mapping[str, str]) -> UserFiles:
@@ -59,6 +63,11 @@ def find_user_files(settings: Settings, environment: Mapping[str, str], git: Map
         if target not in found.sources and os.path.exists(source):
             found.sources[target] = _real(source)
             found.sources |= _linked_files(_real(source), target)
+    if aws := found.sources.get(HOME / ".aws"):
+        caches = {HOME / ".aws" / name: aws / name for name in _AWS_TOKEN_CACHES}
+        found.writable = {
+            place: one for place, one in caches.items() if os.path.isdir(one) and _real(one) == one
+        }
 
     def show(path: str) -> str:
         real = _real(path)

@@ -9,6 +9,9 @@ from codeconvoy.workers.run_program import ProgramResult, run_program
 
 ENGINE_SECONDS = 300.0
 """A start copies the whole image if the engine has no layered storage."""
+_GIGABYTE = 1024**3
+_ENOUGH_MEMORY = 5 * _GIGABYTE
+"""For the fleet, and one agent at its limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +21,8 @@ class ContainerEngine:
     program: str
     is_podman: bool
     is_rootless: bool
+    memory_bytes: int = 0
+    """Of the machine or VM that runs the containers; 0 if unknown."""
 
     def call(self, *arguments: str) -> ProgramResult:
         """Run a short command of the engine."""
@@ -39,8 +44,26 @@ class ContainerEngine:
         own = ["unmask=ALL"] if self.is_podman else ["systempaths=unconfined", "seccomp=unconfined"]
         return [f"--security-opt={one}" for one in (*own, "apparmor=unconfined", "label=disable")]
 
+    @property
+    def memory_warning(self) -> str:
+        """What to tell a user whose engine has too little memory, as a Mac's VM has by default."""
+        if not 0 < self.memory_bytes < _ENOUGH_MEMORY:
+            return ""
+        remedy = (
+            "`podman machine stop; podman machine set --memory 8192; podman machine start`"
+            if self.is_podman
+            else "`colima stop; colima start --memory 8`, or under Resources in Docker Desktop's settings"
+        )
+        return (
+            f"Warning: {self.program} has only {self.memory_bytes / _GIGABYTE:.1f} GB of memory, so agents "
+            f"and checks may be killed. If it runs in a VM, give that more with {remedy}."
+        )
 
-_ROOTLESS = {"podman": "{{.Host.Security.Rootless}}", "docker": "{{.SecurityOptions}}"}
+
+_INFO = {
+    "podman": "{{.Host.Security.Rootless}} {{.Host.MemTotal}}",
+    "docker": "{{.SecurityOptions}} {{.MemTotal}}",
+}
 
 
 def find_engine() -> ContainerEngine:
@@ -50,11 +73,14 @@ def find_engine() -> ContainerEngine:
         Unavailable: none does.
     """
     problems = []
-    for name in filter(shutil.which, _ROOTLESS):
-        answer = ContainerEngine(name, False, False).call("info", "--format", _ROOTLESS[name])
+    for name in filter(shutil.which, _INFO):
+        answer = ContainerEngine(name, False, False).call("info", "--format", _INFO[name])
         if answer.status == 0:
-            is_rootless = answer.stdout.strip() == b"true" or b"name=rootless" in answer.stdout
-            return ContainerEngine(name, name == "podman", is_rootless and os.getuid() != 0)
+            security, _, memory = answer.stdout.strip().rpartition(b" ")
+            is_rootless = (security == b"true" or b"name=rootless" in security) and os.getuid() != 0
+            return ContainerEngine(
+                name, name == "podman", is_rootless, int(memory) if memory.isdigit() else 0
+            )
         problems.append(f"{name} does not answer: {last_line(answer)}")
     if problems:
         raise Unavailable("Container", "; ".join(problems), "Start it, as with `podman machine start`")

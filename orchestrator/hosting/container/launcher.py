@@ -32,7 +32,8 @@ _LABEL = "codeconvoy.setup"
 _GIT_SECONDS = 60.0
 _POLL_SECONDS = 0.2
 _PATH_OPTIONS = ("--file", "--data")
-_COMMITTING = ("run", "submit", "retry", "up", "publish", "apply")
+_STARTING_AGENTS = ("run", "submit", "retry", "up")
+_COMMITTING = (*_STARTING_AGENTS, "publish", "apply")
 
 
 def run_in_container(arguments: Sequence[str], settings: Settings, note: Callable[[str], None]) -> int:
@@ -57,6 +58,8 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
         note("Warning: commit.gpgSign is set, but commits from the container are not signed.")
     with _only_starter(settings.cache / f"{plan.name}.lock", note):
         _start(engine, plan, provide_image(engine, settings.container_base, note))
+    if engine.memory_warning and arguments[0] in _STARTING_AGENTS:
+        note(engine.memory_warning)
     return _execute(engine, plan, arguments)
 
 

@@ -25,7 +25,9 @@ here, (command, *rest) = pathlib.Path(__file__).parent, sys.argv[1:]
 print(json.dumps(sys.argv[1:]), file=(here / "calls").open("a"), flush=True)
 image, container = here / "image", here / "container"
 if command == "info":
-    print("true")
+    memory = os.environ.get("MEMORY", str(8 * 2**30))
+    answer = rest[-1].replace("{{{{.Host.Security.Rootless}}}}", "true")
+    print(answer.replace("{{{{.Host.MemTotal}}}}", memory))
 elif command == "image":
     sys.exit(not image.exists())
 elif command == "build":
@@ -140,6 +142,13 @@ def test_paths_are_resolved_and_must_be_in_the_repository(machine):
 def test_a_user_who_signs_is_warned(machine):
     (machine / ".gitconfig").write_text("[commit]\ngpgSign\n")
     assert "not signed" in run(machine, "run", "Sort")[1]
+
+
+def test_a_small_vm_is_named_with_the_command_that_enlarges_it(machine):
+    stderr = run(machine, "run", "Sort", MEMORY=str(2 * 2**30))[1]
+    assert "only 2.0 GB" in stderr and "podman machine set --memory" in stderr
+    assert "memory" not in run(machine, "run", "Sort")[1]
+    assert "colima start --memory" in ContainerEngine("docker", False, False, 2 * 2**30).memory_warning
 
 
 def test_the_container_gets_accounts_and_mirrors_but_not_the_paths_of_this_machine():

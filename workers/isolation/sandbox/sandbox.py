@@ -15,6 +15,7 @@ import math
 import os
 import platform
 import resource
+import shlex
 import shutil
 import socket
 import sys
@@ -84,9 +85,14 @@ def _apparmor_remedy() -> str:
     """
     with contextlib.suppress(OSError):
         if APPARMOR_RESTRICTION.read_text().strip() == "1":
+            python, file = os.path.realpath(sys.executable), "/etc/apparmor.d/codeconvoy"
+            profile = f'abi <abi/4.0>, profile codeconvoy "{python}" flags=(unconfined) {{ userns, }}'
             return (
                 "AppArmor restricts user namespaces, and a profile for bwrap is not enough. "
-                f"Allow them for the whole machine: sudo sysctl kernel.{APPARMOR_RESTRICTION.name}=0"
+                f"Allow them for the whole machine: `echo kernel.{APPARMOR_RESTRICTION.name}=0 "
+                "| sudo tee /etc/sysctl.d/60-codeconvoy.conf && sudo sysctl --system`. "
+                f"Or only for this Python: `echo {shlex.quote(profile)} "
+                f"| sudo tee {file} && sudo apparmor_parser -r {file}`"
             )
     return ""
 

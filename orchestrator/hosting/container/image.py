@@ -4,6 +4,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from hashlib import sha256
 from importlib import import_module, metadata
 from pathlib import Path
@@ -11,15 +12,19 @@ from tempfile import TemporaryDirectory
 
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.run_program import run_program
 
 NAME = "codeconvoy-local"
 BUILD_SECONDS = 3_600
 _PACKAGES = ("schemas", "workers", "orchestrator")
+_AGENTS = {"claude": "@anthropic-ai/claude-code", "codex": "@openai/codex"}
+_VERSION = re.compile(r"\d+\.\d+\.\d+(?:-[\w.]+)?")
+_VERSION_SECONDS = 30.0
 _REQUIREMENT = re.compile(r"([\w.-]+)(\[[^\]]*\])?")
 
 
 def build_context() -> dict[str, bytes]:
-    """Return the files from which the image is built."""
+    """Return the files from which the image is built, except for the list of agents."""
     own = metadata.distribution("codeconvoy")
     files = {
         "Containerfile": Path(__file__).with_name("Containerfile").read_bytes(),
@@ -45,6 +50,15 @@ def _requirements(own: metadata.Distribution) -> Iterator[str]:
                     yield line
 
 
+def _version_of(program: str) -> str:
+    """Return the version of the user's own agent. One that is older than a model may refuse it."""
+    with suppress(OSError):  # it need not be installed outside the container
+        said = run_program([program, "--version"], _VERSION_SECONDS).check()
+        if found := _VERSION.search(said.printed):
+            return found[0]
+    return "latest"
+
+
 def image_tag(files: Mapping[str, bytes], base: str) -> str:
     """Return a name that changes with every file and with the base's name."""
     digest = sha256(base.encode())
@@ -53,13 +67,16 @@ def image_tag(files: Mapping[str, bytes], base: str) -> str:
     return f"{NAME}:{digest.hexdigest()[:12]}"
 
 
-def provide_image(engine: ContainerEngine, base: str, note: Callable[[str], None]) -> str:
-    """Return the image's name, after building it if the engine lacks it.
+def provide_image(
+    engine: ContainerEngine, own: Mapping[str, bytes], base: str, note: Callable[[str], None]
+) -> str:
+    """Return the image's name, after building it from `own` files and the agents if the engine lacks it.
 
     Raises:
         Unavailable: the build fails.
     """
-    files = build_context()
+    agents = "".join(f"{package}@{_version_of(program)}\n" for program, package in _AGENTS.items())
+    files = {**own, "agents.txt": agents.encode()}
     tag = image_tag(files, base)
     if engine.call("image", "inspect", "--format", "{{.Id}}", tag).status == 0:
         return tag

@@ -18,7 +18,7 @@ from pathlib import Path
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine, find_engine, last_line
-from codeconvoy.orchestrator.hosting.container.image import provide_image
+from codeconvoy.orchestrator.hosting.container.image import build_context, image_tag, provide_image
 from codeconvoy.orchestrator.hosting.container.plan import ContainerPlan, plan_container
 from codeconvoy.orchestrator.hosting.container.user_files import find_user_files
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -57,7 +57,7 @@ def run_in_container(arguments: Sequence[str], settings: Settings, note: Callabl
     if signs and not settings.git_signing_key and arguments[0] in _COMMITTING:
         note("Warning: commit.gpgSign is set, but commits from the container are not signed.")
     with _only_starter(settings.cache / f"{plan.name}.lock", note):
-        _start(engine, plan, provide_image(engine, settings.container_base, note))
+        _start(engine, plan, settings.container_base, note)
     if engine.memory_warning and arguments[0] in _STARTING_AGENTS:
         note(engine.memory_warning)
     return _execute(engine, plan, arguments)
@@ -109,9 +109,12 @@ def _running_setup(engine: ContainerEngine, name: str) -> str | None:
     return setup if is_running == "true" else None
 
 
-def _start(engine: ContainerEngine, plan: ContainerPlan, image: str) -> None:
-    setup = sha256(repr((image, plan.mounts)).encode()).hexdigest()[:12]
+def _start(engine: ContainerEngine, plan: ContainerPlan, base: str, note: Callable[[str], None]) -> None:
+    files = build_context()
+    # Agents update themselves. Their versions are left out, or that would lock a user out of a running job.
+    setup = sha256(repr((image_tag(files, base), plan.mounts)).encode()).hexdigest()[:12]
     if (running := _running_setup(engine, plan.name)) is None:
+        image = provide_image(engine, files, base, note)
         engine.call("rm", plan.name)  # left by a reboot
         ports = _free_ports()
         started = engine.call(

@@ -29,12 +29,13 @@ if command == "info":
     answer = rest[-1].replace("{{{{.Host.Security.Rootless}}}}", "true")
     print(answer.replace("{{{{.Host.MemTotal}}}}", memory))
 elif command == "image":
-    sys.exit(not image.exists())
+    sys.exit(not image.exists() or image.read_text() != rest[-1])
 elif command == "build":
     print("STEP 1"), sys.stdout.flush()
     if (here / "gate").exists():
         (here / "gate").read_text()
-    image.touch()
+    image.write_text(rest[rest.index("-t") + 1])
+    (here / "agents").write_text(pathlib.Path(rest[-1], "agents.txt").read_text())
 elif command == "run":
     container.write_text(next(one for one in rest if one.startswith("--label")).split("=")[-1])
 elif command == "container":
@@ -93,6 +94,17 @@ def test_commands_share_a_container_until_it_is_stopped(machine):
     assert status == 2 and "convoy container down" in stderr
     assert run(machine, "down", CONVOY_CONTAINER_BASE="golang")[2] == 0
     assert not (machine / "container").exists()
+
+
+def test_the_next_container_has_the_version_of_the_users_agent(machine):
+    (machine / "claude").write_text('#!/bin/sh\necho "$VERSION (Claude Code)"\n')
+    (machine / "claude").chmod(0o755)
+    for version in ("2.1.1", "2.1.2"):  # an update leaves the running container usable
+        assert run(machine, "jobs", VERSION=version)[2] == 7
+        assert (machine / "agents").read_text() == "@anthropic-ai/claude-code@2.1.1\n@openai/codex@latest\n"
+    (machine / "container").unlink()
+    run(machine, "jobs", VERSION="2.1.2")
+    assert "claude-code@2.1.2\n" in (machine / "agents").read_text()
 
 
 def test_a_signal_reaches_the_command(machine):

@@ -25,14 +25,17 @@ here, (command, *rest) = pathlib.Path(__file__).parent, sys.argv[1:]
 print(json.dumps(sys.argv[1:]), file=(here / "calls").open("a"), flush=True)
 image, container = here / "image", here / "container"
 if command == "info":
-    print("true")
+    memory = os.environ.get("MEMORY", str(8 * 2**30))
+    answer = rest[-1].replace("{{{{.Host.Security.Rootless}}}}", "true")
+    print(answer.replace("{{{{.Host.MemTotal}}}}", memory))
 elif command == "image":
-    sys.exit(not image.exists())
+    sys.exit(not image.exists() or image.read_text() != rest[-1])
 elif command == "build":
     print("STEP 1"), sys.stdout.flush()
     if (here / "gate").exists():
         (here / "gate").read_text()
-    image.touch()
+    image.write_text(rest[rest.index("-t") + 1])
+    (here / "agents").write_text(pathlib.Path(rest[-1], "agents.txt").read_text())
 elif command == "run":
     container.write_text(next(one for one in rest if one.startswith("--label")).split("=")[-1])
 elif command == "container":
@@ -93,6 +96,17 @@ def test_commands_share_a_container_until_it_is_stopped(machine):
     assert not (machine / "container").exists()
 
 
+def test_the_next_container_has_the_version_of_the_users_agent(machine):
+    (machine / "claude").write_text('#!/bin/sh\necho "$VERSION (Claude Code)"\n')
+    (machine / "claude").chmod(0o755)
+    for version in ("2.1.1", "2.1.2"):  # an update leaves the running container usable
+        assert run(machine, "jobs", VERSION=version)[2] == 7
+        assert (machine / "agents").read_text() == "@anthropic-ai/claude-code@2.1.1\n@openai/codex@latest\n"
+    (machine / "container").unlink()
+    run(machine, "jobs", VERSION="2.1.2")
+    assert "claude-code@2.1.2\n" in (machine / "agents").read_text()
+
+
 def test_a_signal_reaches_the_command(machine):
     process = start(machine, "watch")
     assert process.stdout.readline().startswith("watch|")
@@ -140,6 +154,13 @@ def test_paths_are_resolved_and_must_be_in_the_repository(machine):
 def test_a_user_who_signs_is_warned(machine):
     (machine / ".gitconfig").write_text("[commit]\ngpgSign\n")
     assert "not signed" in run(machine, "run", "Sort")[1]
+
+
+def test_a_small_vm_is_named_with_the_command_that_enlarges_it(machine):
+    stderr = run(machine, "run", "Sort", MEMORY=str(2 * 2**30))[1]
+    assert "only 2.0 GB" in stderr and "podman machine set --memory" in stderr
+    assert "memory" not in run(machine, "run", "Sort")[1]
+    assert "colima start --memory" in ContainerEngine("docker", False, False, 2 * 2**30).memory_warning
 
 
 def test_the_container_gets_accounts_and_mirrors_but_not_the_paths_of_this_machine():
@@ -193,6 +214,17 @@ def test_settings_behind_symlinks_and_variables_are_found(tmp_path):
         "CONVOY_ROLES": f"{home}/real/roles",
         "CONVOY_SANDBOX_FILES": f"{home}/real/.env",
     }
+
+
+@pytest.mark.parametrize("cache", [".aws/sso/cache", ".aws/login/cache"])
+def test_of_the_settings_of_aws_only_the_cache_of_tokens_is_writable(tmp_path, cache):
+    (tmp_path / cache).mkdir(parents=True)
+    files = find_user_files(Settings(), {"HOME": str(tmp_path)}, {})
+    mounts = plan_container(Path("/shop"), Path("/shop/.git"), files, {}, {}).mounts
+    assert [one for one in mounts if ".aws" in one] == [
+        f"{tmp_path}/.aws:{HOME}/.aws:ro",
+        f"{tmp_path}/{cache}:{HOME}/{cache}",
+    ]
 
 
 def test_the_image_has_this_version_with_java_and_valkey():

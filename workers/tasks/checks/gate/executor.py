@@ -40,9 +40,7 @@ class GateTasks(Executor):
             await self.workspaces.catch_up(task.workspace)
             head = await self.workspaces.view(task.workspace)
             if head is not None and head.base.gate is not None:
-                return await (
-                    self._preflight(task, work, head) if work.is_preflight else self._check(task, head)
-                )
+                return await (self._preflight if work.is_preflight else self._check)(task, work, head)
         return await self.runner.execute(task)
 
     async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView) -> ProposalPayload | None:
@@ -60,9 +58,14 @@ class GateTasks(Executor):
                 await self.gate.record_failure(checked, found.detail)
         return made
 
-    async def _check(self, task: Task, head: WorkspaceView) -> Proposed:
+    async def _check(self, task: Task, work: CheckWork, head: WorkspaceView) -> ProposalPayload | None:
+        """Run a job's last check. If the gate has another `prepare`, the job's own must pass as well."""
         async with self.outputs.recording(task) if self.outputs else nullcontext() as log:
             checked = await self.gate.check_head(head, task, log)
+        if checked.passed and work.prepare not in ("", CheckSetup.of_gate(head.base).prepare):
+            own = await self.runner.execute(task)
+            if not (isinstance(own, Proposed) and isinstance(own.result, Checked) and own.result.passed):
+                return own
         return Proposed(
             snapshot=checked.snapshot,
             terms=task.terms,

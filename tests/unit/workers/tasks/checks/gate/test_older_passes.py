@@ -1,10 +1,21 @@
 """What the gate may conclude from a pass that it has not made itself."""
 
+import asyncio
+from unittest.mock import AsyncMock
+
 import pytest
+from msgspec.structs import replace
 
 from codeconvoy.schemas.gate_records import CheckOutcome, GateConfigured, GateSettings
+from codeconvoy.schemas.job.gate import gate_task
+from codeconvoy.schemas.job_facts import Queued
+from codeconvoy.schemas.proposals import Proposed
+from codeconvoy.schemas.results import Checked
+from codeconvoy.schemas.tasks import CheckWork
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
+from codeconvoy.workers.tasks.checks.gate.executor import GateTasks
 from codeconvoy.workers.tasks.checks.gate.search import CheckRun
+from tests.support.fakes.workspaces import NAME
 from tests.support.gate_world import GateWorld, report_of
 
 REMEMBERED = CheckRun(CheckOutcome.PASSED, "ok", is_remembered=True, has_older_pass=True)
@@ -59,6 +70,25 @@ def test_a_pass_with_caches_ends_only_a_job_that_allows_them(is_fresh: bool, run
     world.drain()
     assert world.last_check(is_fresh=is_fresh).passed
     assert [one.is_fresh for one in world.requests] == runs
+
+
+@pytest.mark.parametrize(
+    ("prepare", "own_passes", "passes"),
+    [("", False, True), ("old", False, True), ("new", False, False), ("new", True, True)],
+)
+def test_the_gates_pass_does_not_stand_for_another_prepare(
+    prepare: str, own_passes: bool, passes: bool
+) -> None:
+    world = GateWorld({"a": b""})
+    world.log.add(world.record(GateConfigured(settings=GateSettings(seconds=100, prepare="old")), ""))
+    task = replace(
+        gate_task(NAME, "j", Queued(task_id="check", round=1, proposal=0)),
+        work=CheckWork(command="check", prepare=prepare, is_fresh=True),
+    )
+    runner, own = AsyncMock(), Checked(passed=own_passes, executed=True, exit_code=int(not own_passes))
+    runner.execute.return_value = Proposed(snapshot=0, terms=task.terms, result=own, agent_id="", role="")
+    made = asyncio.run(GateTasks(world.gate, world.log, runner).execute(task))
+    assert made.result.passed is passes
 
 
 def test_if_prepare_has_run_for_a_change_it_runs_for_the_head() -> None:

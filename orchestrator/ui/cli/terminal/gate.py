@@ -9,6 +9,7 @@ from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.publication import last_check
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
 
 _FLAKY = "the check has failed and then passed on the same files"
@@ -72,11 +73,12 @@ def _check_rows(job: JobState, gate: GateState | None) -> Iterator[tuple[str, st
         yield "flaky", describe_flaky(gate)
     elif checked is not None and checked.earlier_failure:
         yield "flaky", f"{_FLAKY}: {plain(checked.earlier_failure)}"
-    if checked is None or not checked.passed:
-        return
     if job.spec is not None and not job.spec.fresh_check:
-        yield "check", "passed, but perhaps only with caches, since fresh_check is off"
-    if checked.is_remembered:
+        if checked is not None and checked.passed:
+            yield "check", "passed, but perhaps only with caches, since fresh_check is off"
+        elif job.spec.prepare and job.status is JobStatus.SUCCEEDED and not job.spec.plan_only:
+            yield "check", "prepare was not tried on the last commit, since fresh_check is off"
+    if checked is not None and checked.passed and checked.is_remembered:
         yield "check", "remembered from an earlier run on the same files"
 
 

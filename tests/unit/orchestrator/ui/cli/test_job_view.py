@@ -131,6 +131,15 @@ def test_new_files_and_ignored_ones_are_listed() -> None:
     assert values["ignored_files"] == [{"task_id": task.task_id, "path": "lib/a.js"}]
 
 
+def test_a_job_with_only_prepare_says_that_fresh_check_is_off() -> None:
+    world = JobWorld(spec(pipeline=EDITS_ONLY, prepare="install", fresh_check=False))
+    world.imports("a.py")
+    world.writes(world.one(EditWork, "a.py"))
+    assert "check" not in dict(summary(JobView(world.state), 0))
+    world.ends(JobStatus.SUCCEEDED)
+    assert "fresh_check is off" in dict(summary(JobView(world.state), 0))["check"]
+
+
 def test_the_time_of_the_end_stays() -> None:
     world = finished()
     assert JobView(world.state).elapsed_seconds(world.now + 10**9) == 65.0

@@ -34,6 +34,8 @@ BRANCH_CHANGE = 0
 """The change number that stands for the difference from the workspace in which a draft was begun."""
 IGNORED = "git ignores it"
 """The reason of a `LeftOut` that does not keep the other edits from being proposed."""
+GIT_HEAD = ".git/HEAD"
+"""The path of a `LeftOut` if the edits were made on an older commit, so that they undo later work."""
 MAX_EDITS = 1_000
 MAX_PROPOSAL_BYTES = 8_000_000
 """The limit of all contents of a proposal together. It leaves room in the record for the other fields."""

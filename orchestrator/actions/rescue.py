@@ -21,7 +21,7 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.excerpts import first_names
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import Terms
+from codeconvoy.schemas.proposals import GIT_HEAD, Terms
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.votes import PERSON
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
@@ -62,6 +62,9 @@ async def rescue(fleet: Fleet, state: TaskState) -> Rescued:
     if undecided := conflicted_paths(draft):
         remedy = f"Let its agent resolve them with `convoy retry`. {patch_hint(task.task_id)}"
         raise BadInput("TASK", f"its edits have open conflicts in {first_names(undecided, 10)}", remedy)
+    if any(file.path == GIT_HEAD for file in left_out):
+        reason = "its edits were made on an older commit or a base branch, and would undo later work"
+        raise BadInput("TASK", reason, patch_hint(task.task_id))
     user, writer = user_name(), fleet.writer(f"client/{user_name()}")
     proposed = msgspec.structs.replace(
         draft,

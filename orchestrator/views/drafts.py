@@ -7,7 +7,7 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskState, TaskStatus
-from codeconvoy.schemas.proposals import IGNORED, LeftOut, Proposed
+from codeconvoy.schemas.proposals import GIT_HEAD, IGNORED, LeftOut, Proposed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.coding.progress import RedisActivities
@@ -63,7 +63,8 @@ async def command_for_draft(fleet: Fleet, state: TaskState) -> str:
         BadInput: the task has no draft.
     """
     draft, left_out = await read_draft(fleet, state)
-    is_refused = excess_of(draft) or protected_edits(state.task, draft) or conflicted_paths(draft)
+    is_faulty = excess_of(draft) or protected_edits(state.task, draft) or conflicted_paths(draft)
+    is_refused = is_faulty or any(file.path == GIT_HEAD for file in left_out)
     # An ignored file is no reason to advise against a rescue, which names the files that it lacks.
     if is_refused or any(file.patch and not (draft.edits and file.reason == IGNORED) for file in left_out):
         return "convoy task show {task} --diff"

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
-from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
+from codeconvoy.schemas.proposals import GIT_HEAD, MAX_PROPOSAL_BYTES
 from codeconvoy.workers.isolation.checkouts.blob_reader import BlobReader
 from codeconvoy.workers.isolation.checkouts.git_directory import (
     detached_at,
@@ -82,7 +82,7 @@ def _unusable_git_state(work: CheckoutFiles) -> dict[str, str]:
     }
     with Directory(work.path) as directory:
         if detached_at(directory, work.tree.history, work.commit) not in ("", work.commit):
-            found[".git/HEAD"] = (
+            found[GIT_HEAD] = (
                 "it is at an older commit or a base branch, which would undo later work: "
                 f"bring your edits to the branch {WORK_BRANCH}"
             )

@@ -11,6 +11,7 @@ from codeconvoy.orchestrator.actions import rescue
 from codeconvoy.orchestrator.views import drafts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import TaskStatus
+from codeconvoy.schemas.proposals import GIT_HEAD, LeftOut
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.agents.coding.progress import Activity
 from tests.support.agent_rounds import Agent
@@ -31,6 +32,22 @@ def test_a_draft_with_open_conflicts_is_not_rescued(tmp_path, monkeypatch, their
     monkeypatch.setattr(rescue, "read_draft", read_draft)
     state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)
     with pytest.raises(BadInput, match=f"open conflicts {named}.*convoy retry"):
+        asyncio.run(rescue.rescue(None, state))
+    assert asyncio.run(drafts.command_for_draft(None, state)) == "convoy task show {task} --diff"
+
+
+def test_a_draft_that_was_made_on_a_base_branch_is_not_rescued(tmp_path, monkeypatch):
+    agent = Agent(tmp_path)
+    agent.task = replace(agent.task, path="", work=EditWork())
+    agent.interrupt_round(lambda root: (root / "new").write_text("mine\n"))
+
+    async def read_draft(fleet, state):
+        return agent.former.proposal.payload, (LeftOut(path=GIT_HEAD, reason="it is at a base branch"),)
+
+    monkeypatch.setattr(drafts, "read_draft", read_draft)
+    monkeypatch.setattr(rescue, "read_draft", read_draft)
+    state = SimpleNamespace(task=agent.task, status=TaskStatus.FAILED)
+    with pytest.raises(BadInput, match="would undo later work"):
         asyncio.run(rescue.rescue(None, state))
     assert asyncio.run(drafts.command_for_draft(None, state)) == "convoy task show {task} --diff"
 

@@ -22,6 +22,7 @@ from codeconvoy.schemas.tasks import CheckWork, RunWork, Task, TrialWork
 from codeconvoy.schemas.votes import HeldProposal
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.isolation.checkouts.checkouts import file_change
+from codeconvoy.workers.isolation.checkouts.download_failures import DownloadFailed
 from codeconvoy.workers.isolation.checkouts.passes import Reuse
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.snapshots import Snapshots, SnapshotTree
@@ -34,7 +35,12 @@ from codeconvoy.workers.tasks.checks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.checks.comparison import REGRESSED, cause_in, compare, result_of
 from codeconvoy.workers.tasks.checks.hooks.runner import HookRunner, with_hook_trial
 from codeconvoy.workers.tasks.checks.preflight.preflight import CHECK_SECONDS, run_preflight
-from codeconvoy.workers.tasks.checks.snapshot_commands import SnapshotCommands, cause_of, output_of
+from codeconvoy.workers.tasks.checks.snapshot_commands import (
+    SnapshotCommands,
+    cause_of,
+    failure_of_prepare,
+    output_of,
+)
 from codeconvoy.workers.tasks.checks.whole_check import run_check
 from codeconvoy.workers.tasks.held_proposals import HeldProposals
 from codeconvoy.workers.tasks.task_handler import Executor
@@ -158,7 +164,16 @@ async def _check(commands: SnapshotCommands, task: Task, work: CheckWork, tree: 
         seconds = min(seconds, CHECK_SECONDS)
         checked = await run_preflight(commands, tree, seconds)
         return await with_hook_trial(checked, HookRunner(task.hooks, commands, seconds), tree)
-    outcome = await run_check(replace(commands, is_fresh=work.is_fresh), tree, seconds, Reuse.SAME_TREE)
+    try:
+        outcome = await run_check(replace(commands, is_fresh=work.is_fresh), tree, seconds, Reuse.SAME_TREE)
+    except AgentError as error:
+        if error.retryable or isinstance(error, DownloadFailed):  # its reason has the remedy
+            raise
+        detail = failure_of_prepare(error)
+        cause = detail.rpartition("\n")[2]
+        return Checked(
+            passed=False, executed=True, exit_code=-1, detail=detail, reason=cause, snapshot=tree.number
+        )
     return Checked(
         passed=outcome.exit_code == 0,
         executed=outcome.sandbox != "none",

@@ -38,16 +38,22 @@ class AgentCheck:
     warn: Callable[[str], None] = lambda warning: None
     """Receives the lines for the job's summary."""
 
+    @property
+    def command(self) -> str:
+        """The command that judges edits; empty if there is none. Without a check, that may be `prepare`."""
+        setup = self.commands.setup
+        return setup.check or (setup.prepare if self.commands.is_fresh else "")
+
     async def failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> str:
         """Return the output of the check if it fails because of these edits; else nothing.
 
         That takes a failure before and one after a pass without them: neither a flaky run nor an outage can
         cause all three. Only the first may use caches, which can be outdated. The last line is the cause.
         """
-        if not self.commands.setup.check or not edits:
+        if not self.command or not edits:
             return ""
         edited = with_edits(tree, edits)
-        first = await self._run(edited, Reuse.SAME_TREE)
+        first = await self._run(edited, Reuse.SAME_TREE, self.commands.is_fresh)
         if not first.failure:
             return ""
         is_fresh = self.commands.setup.fresh_check or first.has_prepared
@@ -61,7 +67,7 @@ class AgentCheck:
             )
         return again.failure
 
-    async def _run(self, tree: SnapshotTree, reuse: Reuse, is_fresh: bool = False) -> _Run:
+    async def _run(self, tree: SnapshotTree, reuse: Reuse, is_fresh: bool) -> _Run:
         commands = replace(self.commands, is_fresh=is_fresh)
         try:
             run = await run_check(commands, tree, self.seconds, reuse, stops_early=True)

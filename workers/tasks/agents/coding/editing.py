@@ -69,6 +69,8 @@ async def edit(work: EditWork, runs: AgentRuns) -> Proposed:
         view = await tools.workspaces.view(task.workspace)
         report = view.base.gate.check_report if view and view.base.gate else ""
         commands = runs.commands.with_setup(check=view.base.check if view else "", check_report=report)
+        # Without a gate, no later run could send back a change that only breaks a fresh clone.
+        commands = replace(commands, is_fresh=task.fresh_check and not task.terms.is_gated)
         check = AgentCheck(commands, task.deadline_seconds / CHECK_SHARE, runs.warnings.append)
         hooks = runs.hooks(lambda path: not outside_of(task, work, [path]))
         began = None if draft else await read_earlier_start(tools.records, task)
@@ -180,7 +182,7 @@ class EditRound:
         if objection is None and self._hooks is not None:
             reconciled, objection = await self._apply_hooks(self._hooks, reconciled)
         if objection is None and (output := await self._check.failure(tree, reconciled.made.edits)):
-            objection = failed_check(self._check.commands.setup.check, output)
+            objection = failed_check(self._check.command, output)
             await self._weakening.note_failed_check(reconciled.made.edits, self._check.commands.setup)
         if objection is None:
             self._objection = ""

@@ -87,6 +87,11 @@ def test_a_check_sees_the_whole_snapshot(tmp_path: Path) -> None:
     assert made.result.detail == "def one():\n    return 1\nb"
 
 
+def test_a_last_check_whose_prepare_fails_says_so(tmp_path: Path) -> None:
+    made = run(tmp_path, {}, CheckWork(command="true", prepare="! echo Error: two packages", is_fresh=True))
+    assert (made.result.passed, made.result.reason) == (False, "prepare failed: Error: two packages")
+
+
 def test_a_check_may_start_as_many_threads_as_compilers_and_test_runners_do(tmp_path: Path) -> None:
     code = (
         "import threading as t\n"

@@ -261,7 +261,7 @@ def unseen_files_message(ignored: Sequence[str], untracked: Sequence[str]) -> st
     )
     added = (
         f"You left these new files out of your commit, but they will be part of your change: "
-        f"{listed(untracked)}. Delete those that the project doesn't need, and leave the others as they are."
+        f"{listed(untracked)}. To leave one out, delete it, or list it in .gitignore if it is to be kept."
     )
     return "\n\n".join(message for message, paths in ((dropped, ignored), (added, untracked)) if paths)
 

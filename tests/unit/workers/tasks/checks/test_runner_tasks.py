@@ -88,7 +88,8 @@ def test_a_check_sees_the_whole_snapshot(tmp_path: Path) -> None:
 
 
 def test_a_last_check_whose_prepare_fails_says_so(tmp_path: Path) -> None:
-    made = run(tmp_path, {}, CheckWork(command="true", prepare="! echo Error: two packages", is_fresh=True))
+    work = CheckWork(command="true", prepare="! echo Error: two packages", is_fresh=True)
+    made = run(tmp_path, {"b.txt": b"b\n"}, work)
     assert (made.result.passed, made.result.reason) == (False, "prepare failed: Error: two packages")
 
 

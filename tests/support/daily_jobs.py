@@ -48,6 +48,7 @@ class DailyJobs:
             tasks=(TaskSpec(role="writer", path=path, goal=text, reads=reads),),
             pipeline=Pipeline(generate=(), review=(), test=()),
             preflight=False,  # this fleet has no runner
+            fresh_check=False,
             **{"repository": str(self.repo), **fields},
         )
         self.wait(self.fleet.write(Outgoing(self.fleet.topics.submissions, key, msgspec.json.encode(spec))))

@@ -66,7 +66,7 @@ class GateWorld(TaskWorld):
             work=CheckWork(command="check", **work),
             after=self.log.workspace.changes,
         )
-        return asyncio.run(self.gate.check_head(asyncio.run(self.log.view(NAME)), task))
+        return asyncio.run(self.gate.check_head(asyncio.run(self.log.view(NAME)), task, task.work))
 
     def blamed(self) -> set[str]:
         """Return the tasks that the gate has sent back."""

@@ -54,7 +54,7 @@ class Pass(msgspec.Struct, frozen=True, kw_only=True):
     """The job for which it has run without caches; empty if it has used one."""
 
 
-class Failure(msgspec.Struct, frozen=True, kw_only=True):
+class StoredFailure(msgspec.Struct, frozen=True, kw_only=True):
     """A run of one command that has failed."""
 
     cause: str
@@ -80,15 +80,15 @@ class CommandPasses:
             filter(None, (_read(path, Pass) for path in _times(self.directory, f"{self.key}.*"))), None
         )
 
-    def failure_in(self, job_id: str) -> Failure | None:
+    def failure_in(self, job_id: str) -> StoredFailure | None:
         """Return the job's latest failure on this tree."""
-        return _read(self._failure_path(job_id), Failure) if job_id else None
+        return _read(self._failure_path(job_id), StoredFailure) if job_id else None
 
     def add(self, passed: Pass) -> None:
         """Store a pass on this tree."""
         self._write(self._path, passed)
 
-    def add_failure(self, job_id: str, failure: Failure | None) -> None:
+    def add_failure(self, job_id: str, failure: StoredFailure | None) -> None:
         """Note a run that has not passed. If a pass would have replaced it, all passes are forgotten."""
         if self.on_same_tree():
             for path in self.directory.glob(f"{self.key}.*"):
@@ -96,7 +96,7 @@ class CommandPasses:
         if job_id and failure is not None:
             self._write(self._failure_path(job_id), failure)
 
-    def _write(self, path: Path, run: Pass | Failure) -> None:
+    def _write(self, path: Path, run: Pass | StoredFailure) -> None:
         new = self.directory / f"new.{secrets.token_hex(8)}"
         try:
             self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)  # output may hold secrets

@@ -15,7 +15,7 @@ import msgspec
 from codeconvoy.schemas.errors import AgentError, Unavailable
 from codeconvoy.schemas.excerpts import first_names, last_lines
 from codeconvoy.workers.isolation.checkouts.overlay import fill_sandbox
-from codeconvoy.workers.isolation.checkouts.passes import CommandPasses, Failure, Pass, Reuse
+from codeconvoy.workers.isolation.checkouts.passes import CommandPasses, Pass, Reuse, StoredFailure
 from codeconvoy.workers.isolation.checkouts.preparation import Preparations
 from codeconvoy.workers.isolation.checkouts.prepare_inputs import digest
 from codeconvoy.workers.isolation.checkouts.prepared import Prepared
@@ -159,7 +159,9 @@ class SnapshotCommands:
         if outcome.exit_code and outcome.sandbox != "none":
             # A run that was stopped may only have had less time than the next one.
             failed = (
-                None if outcome.timed_out else Failure(cause=cause_of(outcome), is_fresh=outcome.is_fresh)
+                None
+                if outcome.timed_out
+                else StoredFailure(cause=cause_of(outcome), is_fresh=outcome.is_fresh)
             )
             await asyncio.to_thread(passes.add_failure, self.job_id, failed)
         # Without a sandbox, any file of the machine may have had a part in the result.

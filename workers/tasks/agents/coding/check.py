@@ -1,7 +1,7 @@
 """Runs the workspace's check on an agent's edits, before they are proposed.
 
-It runs on a fresh copy of the files, as in the gate, and never in the agent's checkout. So the gate can reuse
-a pass.
+It runs on a new copy of the files, as in the gate, and never in the agent's checkout. So the gate can reuse a
+pass that has used no cache.
 """
 
 import asyncio

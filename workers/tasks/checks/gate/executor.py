@@ -61,7 +61,7 @@ class GateTasks(Executor):
     async def _check(self, task: Task, work: CheckWork, head: WorkspaceView) -> ProposalPayload | None:
         """Run a job's last check. If the gate has another `prepare`, the job's own must pass as well."""
         async with self.outputs.recording(task) if self.outputs else nullcontext() as log:
-            checked = await self.gate.check_head(head, task, log)
+            checked = await self.gate.check_head(head, task, work, log)
         if checked.passed and work.prepare not in ("", CheckSetup.of_gate(head.base).prepare):
             own = await self.runner.execute(task)
             if not (isinstance(own, Proposed) and isinstance(own.result, Checked) and own.result.passed):

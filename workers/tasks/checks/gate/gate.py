@@ -102,17 +102,13 @@ class Gate:
                 return head
             await asyncio.sleep(seconds)
 
-    async def check_head(self, head: WorkspaceView, task: Task, log: CommandLog | None = None) -> Checked:
+    async def check_head(
+        self, head: WorkspaceView, task: Task, work: CheckWork, log: CommandLog | None = None
+    ) -> Checked:
         """Run a job's last check, unless its changes have passed the gate in the way that it asks for."""
-        work, green, clock = task.work, head.gate.green, asyncio.get_running_loop().time
-        assert isinstance(work, CheckWork)
-        is_green = green is not None and green >= task.after and head.gate.is_green_at(green)
-        if (
-            green is not None
-            and is_green
-            and work.has_changes
-            and (head.gate.fresh == green or not work.is_fresh)
-        ):
+        green, clock = head.gate.green, asyncio.get_running_loop().time
+        is_enough = work.has_changes and (head.gate.fresh == green or not work.is_fresh)
+        if green is not None and green >= task.after and head.gate.is_green_at(green) and is_enough:
             if log is not None:
                 log.note(f"[not run again: snapshot {green} has passed the gate]")
             return Checked(

@@ -18,6 +18,7 @@ from codeconvoy.schemas.proposals import MAX_PROPOSAL_BYTES
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.topics import MAX_TASKS_PER_JOB
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, Plan, Vote
+from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.merge import validate
 from codeconvoy.workers.merge.losses import find_loss
 from codeconvoy.workers.merge.sides import Sides
@@ -26,8 +27,6 @@ from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
 DROPPED = "DROPPED:"
 """Marks a summary whose answer leaves something out on purpose."""
-INTENDED = "INTENDED:"
-"""Marks a summary whose author confirms a file that looks broken."""
 _SAY_SO = f"Bring it in, or write {DROPPED} and the reason into the summary."
 MAX_NAMES = 20
 """Names that one objection lists."""

@@ -14,8 +14,8 @@ from codeconvoy.schemas.workspace.protection import protected_paths
 from codeconvoy.workers.agents.coding import messages
 from codeconvoy.workers.agents.coding.run import Objection
 from codeconvoy.workers.agents.coding.turn import Ended
+from codeconvoy.workers.agents.prompt_parts import INTENDED
 from codeconvoy.workers.agents.size_limits import too_many_bytes, too_many_files
-from codeconvoy.workers.agents.validators import INTENDED
 from codeconvoy.workers.isolation.checkouts.checkout import Checkout
 from codeconvoy.workers.isolation.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.isolation.checkouts.side_work import find_side_work

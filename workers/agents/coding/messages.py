@@ -7,8 +7,7 @@ from codeconvoy.schemas.findings import REASON
 from codeconvoy.schemas.messages import UserMessage
 from codeconvoy.schemas.proposals import LeftOut
 from codeconvoy.schemas.tasks import EditWork, Task
-from codeconvoy.workers.agents.prompt_parts import KEEP_TESTS
-from codeconvoy.workers.agents.validators import INTENDED
+from codeconvoy.workers.agents.prompt_parts import INTENDED, KEEP_TESTS
 from codeconvoy.workers.isolation.sandbox.service_presets import variables_of
 from codeconvoy.workers.merge.lock_files import REGENERATE, is_lock_file
 

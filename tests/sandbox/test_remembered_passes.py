@@ -121,7 +121,8 @@ def test_a_pass_of_convoy_init_counts_for_the_preflight(project: Project) -> Non
     tree = project.tree()
     local = read_commit(tree.repositories.source.repo.path, "HEAD", project.world.cache)
     check(project, "true", local, Reuse.NONE)
-    assert check(project, "true", tree).is_remembered
+    found = asyncio.run(run_preflight(SnapshotCommands(project.preparations, CheckSetup(check="true")), tree))
+    assert found.is_remembered and "remembered" in found.reason
 
 
 def test_every_named_command_runs_on_other_files(project: Project) -> None:

@@ -48,7 +48,7 @@ class AgentCheck:
         """Return the output of the check if it fails because of these edits; else nothing.
 
         That takes a failure before and one after a pass without them: neither a flaky run nor an outage can
-        cause all three. Only the first may use caches, which can be outdated. The last line is the cause.
+        cause all three. With `fresh_check`, only the first may use caches. The last line is the cause.
         """
         if not self.command or not edits:
             return ""
@@ -71,7 +71,7 @@ class AgentCheck:
         commands = replace(self.commands, is_fresh=is_fresh)
         try:
             run = await run_check(commands, tree, self.seconds, reuse, stops_early=True)
-        except DownloadFailed:  # the gate, or the job's last check, tries again later
+        except DownloadFailed:  # no edit is to blame; the gate or the job's last check runs it again
             return _Run()
         except AgentError as error:  # the edits may name a dependency that can't be installed
             if error.retryable:

@@ -6,10 +6,10 @@ continued in that job.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.leftovers import Leftovers
 from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet.client import user_name
@@ -18,6 +18,7 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.drafts import rescue_id
 from codeconvoy.orchestrator.views.lookup import (
     continuing_jobs,
+    find_job,
     latest_retry,
     latest_task,
     latest_tasks,
@@ -38,30 +39,14 @@ from codeconvoy.schemas.persistent_map import PersistentMap
 from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 
 
-@dataclass(frozen=True, slots=True)
-class Retried:
-    """The result of `retry`."""
-
-    job: JobState
-    """The last of the jobs that continue the given one."""
-    successor: JobSpec | None
-    """The job that does the rest. The caller submits it, and provides workers. None if `job` has not ended,
-    or has succeeded."""
-
-    @property
-    def is_ending(self) -> bool:
-        """Whether nothing was planned, since `job` is ending. Call again after its end."""
-        return not self.job.ended and self.job.ends_as is not None
-
-
-async def retry(fleet: Fleet, job: JobState, usd: float | None = None) -> Retried:
+async def retry(fleet: Fleet, job_id: str, usd: float | None = None) -> Continuation:
     """Let a job's agents work again, with a budget of `usd` or else the same amount again.
 
     Raises:
         BadInput: the job was never accepted, is running with another budget, or a follow-up of one of
             its tasks is still running.
     """
-    job = latest_retry(job, await fleet.jobs().jobs())
+    job = latest_retry(await find_job(fleet.jobs(), job_id), await fleet.jobs().jobs())
     if job.spec is None:
         raise BadInput("job", f"{job.job_id} was never accepted", "Submit it again")
     if not job.ended and job.ends_as is None and usd not in (None, job.spec.budget.usd):
@@ -69,25 +54,11 @@ async def retry(fleet: Fleet, job: JobState, usd: float | None = None) -> Retrie
         raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", remedy)
     await forget_usage_limits(fleet.redis, fleet.redis_prefix)  # the user may have raised one
     if not job.ended or job.status is JobStatus.SUCCEEDED:
-        return Retried(job, None)
-    return Retried(job, await plan_retry(fleet, job, usd))
+        return Continuation(job, is_ending=not job.ended and job.ends_as is not None)
+    return Continuation(job, successor=await plan_retry(fleet, job, usd))
 
 
-@dataclass(frozen=True, slots=True)
-class RetriedAuthor:
-    """The result of `retry_task`."""
-
-    job: JobState
-    """The job that had the task last."""
-    state: TaskState
-    """The task, as it was before."""
-    successor: JobSpec | None = None
-    """If `job` has ended, the job that continues the task. The caller submits it, and provides workers."""
-    is_ending: bool = False
-    """Nothing was done, since `job` is ending. Call again after its end."""
-
-
-async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> RetriedAuthor:
+async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Continuation:
     """Continue a stopped or failed task, and those that were skipped for it.
 
     Args:
@@ -107,15 +78,15 @@ async def retry_task(fleet: Fleet, wanted: str, usd: float | None = None) -> Ret
     if job.ended:
         _check_needs(job, state, jobs)
         spec = follow_up(job, [without_answer(state)], len(continuing_jobs(jobs, [state])))
-        return RetriedAuthor(
+        return Continuation(
             job, state, spec if usd is None else replace(spec, budget=replace(spec.budget, usd=usd))
         )
     if not takes_messages(job):
-        return RetriedAuthor(job, state, is_ending=True)
+        return Continuation(job, state, is_ending=True)
     if usd not in (None, job.spec.budget.usd):
         raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")
     await send_command(fleet, RetryCommand(job_id=job.job_id, task_id=state.task.task_id, by=user_name()))
-    return RetriedAuthor(job, state)
+    return Continuation(job, state)
 
 
 async def _check_unfinished(fleet: Fleet, job: JobState, state: TaskState) -> None:

@@ -4,17 +4,16 @@ A rule is a message to all agents of a job.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.requests import send_command
 from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.views.lookup import (
     continuing_jobs,
-    find_job_or_task,
     latest_retry,
     latest_task,
     task_in,
@@ -28,24 +27,6 @@ from codeconvoy.schemas.job.talk import with_message
 from codeconvoy.schemas.job.task_commands import takes_messages
 from codeconvoy.schemas.job_facts import MessageSent
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.schemas.tasks import Task
-
-MAX_QUOTED_CHARS = 300
-
-
-@dataclass(frozen=True, slots=True)
-class Told:
-    """The result of `tell`."""
-
-    job: JobState
-    """The job that held the task's conversation when the message was sent."""
-    task: Task
-    taken_by: str = ""
-    """The id of the job that has taken the message: `job`, or a follow-up if `job` has ended meanwhile."""
-    follow_up: JobSpec | None = None
-    """If `job` had ended, the job that delivers the message. The caller submits it, and provides workers."""
-    is_repeated: bool = False
-    """The task had this message already, so nothing was sent."""
 
 
 async def tell(
@@ -57,7 +38,7 @@ async def tell(
     usd: float | None = None,
     seen: int | None = None,
     question: int = 0,
-) -> Told:
+) -> Continuation:
     """Send a text to the agent of a task, or of the latest task that continues it.
 
     Args:
@@ -77,17 +58,19 @@ async def tell(
     job, state = latest_task(jobs, task_in(jobs, wanted)[1].task.task_id)
     task = state.task
     if seen is not None and any(one.number > seen and one.text == text for one in task.messages):
-        return Told(job, task, job.job_id, is_repeated=True)
+        return Continuation(job, state, is_repeated=True)
     if question and (state.question is None or state.question.number != question):
         raise BadInput("question", "it is not open any more", "Send a message to the agent instead")
     command = _command_for(state, text, user_name(), is_answer=is_answer)
     if not takes_messages(job):
-        return Told(job, task, follow_up=plan_follow_up(jobs, {task.task_id: text}, command.by, usd))
+        if state.status.is_open and not job.ended:
+            return Continuation(job, state, is_ending=True)
+        return Continuation(job, state, plan_follow_up(jobs, {task.task_id: text}, command.by, usd))
     assert job.spec is not None, "a job with tasks has a spec"
     if usd not in (None, job.spec.budget.usd):
         raise BadInput("--budget", f"job {job.job_id} has not ended, and keeps its budget", "Leave it out")
     key = "" if seen is None else ids.derived("message", task.task_id, seen, text)
-    return Told(job, task, await send_command(fleet, command, key))
+    return Continuation(job, state, taken_by=await send_command(fleet, command, key))
 
 
 async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
@@ -104,30 +87,6 @@ async def add_rule(fleet: Fleet, job: JobState, text: str) -> JobState:
         raise BadInput("job", f"{job.job_id} has ended, so no agent would get the rule", remedy)
     await send_command(fleet, RuleCommand(job_id=job.job_id, text=text, by=user_name()))
     return job
-
-
-async def tell_if_job(fleet: Fleet, wanted: str, text: str, usd: float | None = None) -> JobState | None:
-    """Call `add_rule` if `wanted` names a job. Return None if it names a task."""
-    job, task = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
-    if task is not None:
-        return None
-    if usd is not None:
-        raise BadInput("--budget", "a rule starts no job", "Leave it out")
-    return await add_rule(fleet, job, text)
-
-
-def about_line(text: str, path: str, number: int, line: str) -> str:
-    """Return a comment as a message that names its line. `line` is as in a diff, with its sign.
-
-    Raises:
-        BadInput: the comment is empty or too long.
-    """
-    check_text(text)
-    which = f"the removed line {number}" if line.startswith("-") else f"line {number}"
-    # The comment comes first: a message's first line may become the title of a commit.
-    return (
-        f"{text.rstrip()}\n\nThis is about {which} of `{path}`:\n\n    {line[1:].strip()[:MAX_QUOTED_CHARS]}"
-    )
 
 
 def _command_for(

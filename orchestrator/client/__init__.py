@@ -3,6 +3,7 @@
 import logging
 
 from codeconvoy.orchestrator.client.asynchronous import AsyncClient
+from codeconvoy.orchestrator.client.options import JobOptions
 from codeconvoy.orchestrator.client.synchronous import Client
 from codeconvoy.orchestrator.views.goals import GoalState
 from codeconvoy.orchestrator.views.job_report import GoalReport, JobEvent, JobReport, OpenQuestion
@@ -19,6 +20,7 @@ __all__ = [
     "GoalState",
     "JobDiff",
     "JobEvent",
+    "JobOptions",
     "JobReport",
     "JobStatus",
     "OpenQuestion",

@@ -34,6 +34,7 @@ MOVED: Mapping[str, tuple[str, ...]] = {
     "orchestrator.pull_requests": ("orchestrator.actions.pull_requests",),
     "orchestrator.settings": ("orchestrator.fleet.settings",),
     "orchestrator.submit": _SUBMIT,
+    "orchestrator.ui.mcp.launches": ("orchestrator.client.launches",),
     "schemas.codec": ("schemas.encoding.codec",),
     "schemas.delay_causes": ("schemas.job.delay_causes",),
     "schemas.job_deadlines": ("schemas.job.deadlines",),

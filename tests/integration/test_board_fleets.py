@@ -69,10 +69,14 @@ def test_the_page_reports_a_lost_redis_and_kafka_and_recovers_without_a_reload(p
         assert "Traceback" not in up.errors()
 
 
-def test_without_a_fleet_the_board_starts_one_with_the_workers_of_each_job(kafka, prefix, tmp_path):
+def test_without_a_fleet_the_board_starts_one_and_its_job_outlives_the_board(kafka, prefix, tmp_path):
     repo = repository(tmp_path / "repo", {"convoy.toml": b'agent = "writer"\n'})
     with Fleet(kafka, "", prefix, tmp_path / "fleet", roles=WRITER) as fleet:
-        board = Command(repo, ["board"], fleet.environment | {"CONVOY_BOARD_TOKEN": "chosen"})
+        board = Command(
+            repo,
+            ["board"],
+            fleet.environment | {"CONVOY_BOARD_TOKEN": "chosen", "CONVOY_LINGER_SECONDS": "0"},
+        )
         try:
             link = printed_link(board)
             form = urlencode({"goals": "Add a file", "agent": "writer"}).encode()
@@ -81,10 +85,10 @@ def test_without_a_fleet_the_board_starts_one_with_the_workers_of_each_job(kafka
                 urllib.request.Request(f"{link}new", form, headers), timeout=SECONDS
             ) as answer:
                 job_id = json.load(answer)["url"].rpartition("/")[2]
-            ended = fleet.convoy("watch", job_id, "-o", "json").good().json()
-            assert tree_of(repo, ended["branch"])["new"][1] == b"x\n"
             board.signal(signal.SIGINT)
             assert board.end().returncode == 0
-            until(lambda: not is_locked(fleet.directory / "data" / LOCK), "the fleet stops with the board")
+            ended = fleet.convoy("watch", job_id, "-o", "json").good().json()
+            assert tree_of(repo, ended["branch"])["new"][1] == b"x\n"
+            until(lambda: not is_locked(fleet.directory / "data" / LOCK), "the fleet stops after the job")
         finally:
             board.kill()

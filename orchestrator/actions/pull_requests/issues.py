@@ -1,11 +1,19 @@
 """Makes goals of issues. The job holds the text, so later edits of an issue reach no agent."""
 
+import asyncio
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from codeconvoy.orchestrator.actions.pull_requests.trust import TrustedUsers
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import PullRequestSpec
+from codeconvoy.workers.git.forge.connect import open_forge, require_host
 from codeconvoy.workers.git.forge.protocol import Forge
+from codeconvoy.workers.git.remotes import find_target
+from codeconvoy.workers.git.source import open_source, ref_name
+from codeconvoy.workers.git.transport import read_transport
 
 MAX_ISSUE_BYTES = 100_000
 
@@ -19,6 +27,21 @@ class IssueGoal:
     text: str
     doubt: str
     """Why its user must read it first; empty if its author is trusted."""
+
+
+def read_issue_goals(
+    repository: str, numbers: Sequence[int], remote: str, trusted: Sequence[str], cache: Path
+) -> list[IssueGoal]:
+    """Call `read_issues` on the forge of a local repository's remote."""
+    source = open_source(repository, "HEAD", cache)
+    url = find_target(source, ref_name(source, "HEAD"), PullRequestSpec(remote=remote)).base_url
+    host = require_host(url, os.environ, read_transport(source, follows_user=True).host_name)
+
+    async def read() -> list[IssueGoal]:
+        async with open_forge(host, url) as forge:
+            return await read_issues(forge, numbers, trusted)
+
+    return asyncio.run(read())
 
 
 async def read_issues(forge: Forge, numbers: Sequence[int], trusted: Sequence[str]) -> list[IssueGoal]:

@@ -1,24 +1,20 @@
-"""The forms of the board. Each calls an action, as the command line does, and is safe to send twice."""
+"""The forms of the board. Each does what a command does, and is safe to send twice."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 
-from msgspec.structs import replace
-
 from codeconvoy.orchestrator.actions.apply import ApplyOutcome, apply, find_apply_target
-from codeconvoy.orchestrator.actions.cancel import cancel, cancel_task
+from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
 from codeconvoy.orchestrator.actions.rescue import rescue
 from codeconvoy.orchestrator.actions.resolve import resolve
-from codeconvoy.orchestrator.actions.retry import retry, retry_task
-from codeconvoy.orchestrator.actions.submit import preview, submit
-from codeconvoy.orchestrator.actions.tell import about_line, add_rule, tell
-from codeconvoy.orchestrator.actions.undo import undo
 from codeconvoy.orchestrator.actions.vote import approve_pilot, cast_vote
-from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.client.control import Steer
+from codeconvoy.orchestrator.client.steering import Steering, Stopped
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
+from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content, find_conflict, version_of
 from codeconvoy.orchestrator.ui.board.pages.new_job import job_of_form
@@ -30,7 +26,9 @@ from codeconvoy.orchestrator.views.lookup import continuations, latest_retry
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import JobSpec, PullRequestSpec
+from codeconvoy.schemas.job_spec import PullRequestSpec
+
+MAX_QUOTED_CHARS = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +49,10 @@ Action = Callable[[Visit, Form], Awaitable[ActionResult]]
 async def start_job(visit: Visit, form: Form) -> ActionResult:
     """Start a job of goals, as `convoy run GOAL…` does."""
     spec = await asyncio.to_thread(job_of_form, form, visit.fleet)
+    visit.options.check_job(spec)
     # The form holds a random field, so only a repetition has the same key.
-    return await _start(visit, spec, "Started.", ids.derived("board", repr(sorted(form.fields.items()))))
+    job_id = await visit.control.start(spec, ids.derived("board", repr(sorted(form.fields.items()))))
+    return ActionResult("Started.", job_url(job_id), leaves_page=True)
 
 
 async def cancel_job(visit: Visit, form: Form) -> ActionResult:
@@ -60,8 +60,7 @@ async def cancel_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     if job.ended:
         return ActionResult(f"The job has ended already: {job.status}.", job_url(job.job_id))
-    if not job.is_cancel_requested:
-        await cancel(visit.fleet, job.job_id, user_name(), form.text("reason"))
+    await visit.control.steering(visit.fleet).cancel(job.job_id, form.text("reason"))
     return ActionResult("Cancelling. What has landed stays on the branch.", job_url(job.job_id))
 
 
@@ -70,17 +69,16 @@ async def retry_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     if (latest := latest_retry(job, await visit.jobs())).job_id != job.job_id:
         return ActionResult("This job continues it already.", job_url(latest.job_id), leaves_page=True)
-    if (spec := (await retry(visit.fleet, job, form.amount("budget"))).successor) is None:
-        remedy = "Only a job that has ended with work left can be retried"
-        raise BadInput("job", f"it is {job.status}", remedy)
-    return await _start(visit, spec, "A new job continues the unfinished tasks.")
+    message = "The job has succeeded: nothing is left to do." if job.ended else "The job goes on."
+    retry = partial(Steering.retry, wanted=job.job_id, budget=form.amount("budget"))
+    return await _steer(visit, retry, message)
 
 
 async def give_rule(visit: Visit, form: Form) -> ActionResult:
     """Give a rule to all agents of a job, as `convoy tell JOB` does."""
     job, text = await visit.job(), form.text("text")
     if all(rule.text != text for rule in job.rules):
-        await add_rule(visit.fleet, job, text)
+        await visit.control.steer(partial(Steering.tell, wanted=job.job_id, text=text))
     return ActionResult("Running and later agents get the rule.", job_url(job.job_id))
 
 
@@ -117,7 +115,7 @@ async def open_pull_request(visit: Visit, form: Form) -> ActionResult:
 async def undo_job(visit: Visit, form: Form) -> ActionResult:
     """Take a job's changes back, as `convoy undo` does."""
     job = await visit.job()
-    undone = await undo(visit.fleet, job, ())
+    undone = await visit.control.steering(visit.fleet).undo(job.job_id)
     return _published(f"Change {undone.change}: {undone.summary}.\n", undone.published, job.job_id)
 
 
@@ -131,24 +129,33 @@ async def send_message(visit: Visit, form: Form) -> ActionResult:
     _, shown = await visit.task()
     text, seen, question = form.text("text"), form.number("seen"), form.number("question")
     if form.has("path"):
-        text = about_line(text, form.text("path"), form.number("number"), form.text("line"))
-    told = await tell(
-        visit.fleet, shown.task.task_id, text, is_answer=bool(question), seen=seen, question=question
+        text = _about_line(text, form.text("path"), form.number("number"), form.text("line"))
+    tell = partial(
+        Steering.tell,
+        wanted=shown.task.task_id,
+        text=text,
+        is_answer=bool(question),
+        seen=seen,
+        question=question,
     )
-    continued = "A new job continues the task."
-    if told.follow_up is not None:
-        return await _start(visit, told.follow_up, continued)
-    if told.taken_by != told.job.job_id:
-        return ActionResult(continued, job_url(told.taken_by), leaves_page=True)
-    return ActionResult(
-        "This message was sent already." if told.is_repeated else "Sent.", task_url(told.task)
+    return await _steer(visit, tell, "Sent.")
+
+
+def _about_line(text: str, path: str, number: int, line: str) -> str:
+    """Return a comment as a message that names its line. `line` is as in a diff, with its sign."""
+    check_text(text)
+    which = f"the removed line {number}" if line.startswith("-") else f"line {number}"
+    # The comment comes first: a message's first line may become the title of a commit.
+    return (
+        f"{text.rstrip()}\n\nThis is about {which} of `{path}`:\n\n    {line[1:].strip()[:MAX_QUOTED_CHARS]}"
     )
 
 
 async def stop_task(visit: Visit, form: Form) -> ActionResult:
     """Stop the agent of one task, as `convoy cancel TASK` does."""
     _, state = await visit.task()
-    stopped = await cancel_task(visit.fleet, state.task.task_id)
+    stopped = await visit.control.steering(visit.fleet).cancel(state.task.task_id)
+    assert isinstance(stopped, Stopped), "a task was named"
     message = "Stopped. Its edits are kept." if stopped.is_stopped else f"{stopped.summary}."
     return ActionResult(message, task_url(stopped.state.task))
 
@@ -161,12 +168,7 @@ async def continue_task(visit: Visit, form: Form) -> ActionResult:
         return ActionResult("This job continues it already.", job_url(later.job_id), leaves_page=True)
     if task.round != form.number("round"):
         return ActionResult("It was continued already.", task_url(task))
-    retried = await retry_task(visit.fleet, task.task_id)
-    if retried.is_ending:
-        raise BadInput("job", "it is ending", "Try again after its end")
-    if retried.successor is not None:
-        return await _start(visit, retried.successor, "A new job continues the task.")
-    return ActionResult("Its agent goes on.", task_url(task))
+    return await _steer(visit, partial(Steering.retry, wanted=task.task_id), "Its agent goes on.")
 
 
 async def vote(visit: Visit, form: Form) -> ActionResult:
@@ -216,11 +218,20 @@ def _landed(what: str, workspace: str, answer: Answer, published: str) -> Action
     return ActionResult(f"Landed, {published}.", url, leaves_page=True)
 
 
-async def _start(visit: Visit, spec: JobSpec, message: str, key: str = "") -> ActionResult:
-    fleet = visit.fleet
-    # Somebody is watching, so the job waits for answers as it does at a terminal.
-    spec = replace(spec, human=replace(spec.human, at_terminal=True))
-    looked = await asyncio.to_thread(preview, spec, fleet.roles, fleet.cache)
-    await asyncio.to_thread(visit.options.provide_workers, looked.spec)
-    job_id = await submit(fleet, looked.submitted, key=key)
-    return ActionResult(message, job_url(job_id), leaves_page=True)
+async def _steer(visit: Visit, steer: Steer, message: str) -> ActionResult:
+    """Retry or tell. `message` is shown if the work goes on in its own job."""
+
+    async def checked(steering: Steering) -> Continuation:
+        continuation = await steer(steering)
+        if continuation.successor is not None:
+            visit.options.check_job(continuation.successor)
+        return continuation
+
+    continuation = await visit.control.steer(checked)
+    state, url = continuation.state, job_url(continuation.job_id)
+    if continuation.is_in_new_job:
+        subject = "the task" if state else "the unfinished tasks"
+        return ActionResult(f"A new job continues {subject}.", url, leaves_page=True)
+    if continuation.is_repeated:
+        message = "This message was sent already."
+    return ActionResult(message, task_url(state.task) if state else url)

@@ -1,5 +1,6 @@
 """Opens the port of a board, and publishes its link. Every `convoy run` imports this, so it loads fast."""
 
+import logging
 import secrets
 import socket
 from collections.abc import Callable, Iterator, Sequence
@@ -46,8 +47,10 @@ class BoardOptions:
     hosts: tuple[str, ...]
     """The names that a request's `Host` may have, besides those of loopback."""
     is_read_only: bool
-    provide_workers: Callable[[JobSpec], None]
-    """Called in a thread before a job is submitted. It raises if the fleet would not finish the job."""
+    check_job: Callable[[JobSpec], None]
+    """Raises if this board may not start a job."""
+    say: Callable[[str], None]
+    """Gets the notes and warnings of starting a job."""
 
     @property
     def is_personal(self) -> bool:
@@ -55,11 +58,16 @@ class BoardOptions:
         return all(host in (LOOPBACK, "localhost", "::1") for host in self.hosts)
 
 
+def allow_job(spec: JobSpec) -> None:
+    pass
+
+
 @contextmanager
 def listening(
     settings: Settings,
-    provide_workers: Callable[[JobSpec], None] = lambda spec: None,
+    check_job: Callable[[JobSpec], None] = allow_job,
     *,
+    say: Callable[[str], None] = logging.getLogger(__name__).info,
     host: str = LOOPBACK,
     port: int = 0,
     allowed_hosts: tuple[str, ...] = (),
@@ -85,7 +93,7 @@ def listening(
         token = chosen or own_token
         link = BoardLink(f"http://{name}:{listener.getsockname()[1]}", "" if chosen else token)
         yield BoardOptions(
-            settings, listener, link, token, (host, *allowed_hosts), is_read_only, provide_workers
+            settings, listener, link, token, (host, *allowed_hosts), is_read_only, check_job, say
         )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.address import BoardOptions
 from codeconvoy.orchestrator.ui.board.fleet_access import FleetSession, ProjectionOffsets
@@ -45,6 +46,10 @@ class Visit:
     given: Mapping[str, str]
     """The variables of the URL's path and query."""
     query: Query
+
+    @property
+    def control(self) -> JobControl:
+        return JobControl(self.options.settings, self.options.say, is_watched=True)
 
     def number(self, name: str, default: int = 0) -> int:
         """Return a whole number from the URL.

@@ -4,12 +4,16 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
-from codeconvoy.orchestrator.hosting.local.leases import is_on_demand
-from codeconvoy.orchestrator.ui.board.address import BoardLink, announced, announced_link, listening
+from codeconvoy.orchestrator.ui.board.address import (
+    BoardLink,
+    allow_job,
+    announced,
+    announced_link,
+    listening,
+)
 from codeconvoy.orchestrator.ui.board.background import in_background
 from codeconvoy.orchestrator.ui.board.urls import job_url
 from codeconvoy.orchestrator.ui.cli.common import is_interactive, print_note
-from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_spec import JobSpec
 
 
@@ -21,7 +25,9 @@ def standing_board(settings: Settings) -> Iterator[BoardLink]:
 
 
 @contextmanager
-def passing_board(settings: Settings, check_job: Callable[[JobSpec], None]) -> Iterator[BoardLink]:
+def passing_board(
+    settings: Settings, check_job: Callable[[JobSpec], None] = allow_job
+) -> Iterator[BoardLink]:
     """Serve a board for as long as one job runs. `check_job` raises if no further job can be started."""
     with listening(settings, check_job) as options, in_background(options):
         yield options.link
@@ -32,11 +38,6 @@ def board_of_run() -> Iterator[Callable[[Awaitable[str]], Awaitable[str]]]:
     """At a terminal, provide a board. Yields a function that awaits a job's id, and prints the job's link."""
     settings = load_settings()
 
-    def check_job(spec: JobSpec) -> None:
-        if is_on_demand(settings):
-            reason = "this board's fleet stops when its `convoy run` ends"
-            raise BadInput("job", reason, "Run `convoy board`, which keeps the fleet running")
-
     async def show_link(submitting: Awaitable[str]) -> str:
         job_id = await submitting
         if link is not None:
@@ -46,5 +47,5 @@ def board_of_run() -> Iterator[Callable[[Awaitable[str]], Awaitable[str]]]:
     with ExitStack() as stack:
         link = None
         if is_interactive():
-            link = announced_link(settings.data) or stack.enter_context(passing_board(settings, check_job))
+            link = announced_link(settings.data) or stack.enter_context(passing_board(settings))
         yield show_link

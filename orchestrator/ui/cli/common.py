@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import msgspec
 import typer
@@ -30,6 +30,9 @@ from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.hosting.local.leases import stored_lease
 from codeconvoy.orchestrator.hosting.local.outages import printing_outages
 from codeconvoy.schemas.errors import BadInput, Unavailable
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.client.control import JobControl
 
 T = TypeVar("T")
 
@@ -144,6 +147,13 @@ def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:
 def is_attended() -> bool:
     """Whether a person has typed this command. Some CI systems provide a terminal, too."""
     return all(map(os.isatty, (0, 1, 2))) and not os.environ.get("CI")
+
+
+def terminal_control() -> "JobControl":
+    """Return the client's control of jobs, as a command uses it."""
+    from codeconvoy.orchestrator.client.control import JobControl  # `convoy jobs` must be quick
+
+    return JobControl(load_settings(), print_note, lingers=is_attended(), is_watched=is_interactive())
 
 
 @contextmanager

@@ -8,18 +8,11 @@ from contextlib import contextmanager, suppress
 import typer
 from redis.exceptions import RedisError
 
-from codeconvoy.orchestrator.actions.cancel import cancel
-from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.hosting.local.outages import read_patiently
-from codeconvoy.orchestrator.ui.cli.common import stderr
+from codeconvoy.orchestrator.ui.cli.common import stderr, terminal_control
 from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
-
-PUBLISH_SECONDS = 300.0
-"""The time limit for a cancelled job to publish and end."""
-_POLL_SECONDS = 0.2
 
 Watch = Callable[[str], Awaitable[JobState]]
 
@@ -70,15 +63,7 @@ async def attend(fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: I
 
 async def cancel_and_wait(fleet: Fleet, job_id: str) -> bool:
     """Cancel a job. Returns whether it has ended in time."""
-    await cancel(fleet, job_id, user_name(), "interrupted")
-    with suppress(TimeoutError):
-        async with asyncio.timeout(PUBLISH_SECONDS):
-            while True:
-                job = await read_patiently(lambda: fleet.jobs().job(job_id))
-                if job is not None and job.ended:
-                    return True
-                await asyncio.sleep(_POLL_SECONDS)
-    return False
+    return await terminal_control().steering(fleet).interrupt(job_id)
 
 
 @contextmanager

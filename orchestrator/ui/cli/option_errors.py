@@ -40,7 +40,7 @@ def _as_typed(field: str, options: object, has_job_file: bool) -> str:
     path = _INDEX.sub("", field)
     name = _OPTIONS.get(path, path)
     if (found := _PULL_REQUEST.fullmatch(path)) is not None:
-        is_given = getattr(getattr(options, "pull_request", None), found[1], "")
+        is_given = getattr(getattr(options, "pull_request", None), f"pr_{found[1]}", "")
         return f"--pr-{found[1]}" if is_given or not has_job_file else field
     if getattr(options, name, None) not in (None, ""):
         return "--pr" if name == "pull_request" else _flag(name)

@@ -1,12 +1,9 @@
 """What the kind of a job's fleet means at a terminal."""
 
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable
 from enum import StrEnum
 
-from codeconvoy.orchestrator.fleet.settings import Settings
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, fleet_for_job
-from codeconvoy.orchestrator.ui.cli.common import is_attended, print_note
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind
 from codeconvoy.schemas.job.state import JobState
 
 
@@ -25,18 +22,11 @@ class Interrupted(StrEnum):
     IS_LOST = "Job {job} ends with its fleet, and can't be continued, since a mock broker keeps nothing"
 
 
-_FATES = {
+FATES = {
     FleetKind.STANDING: Interrupted.GOES_ON,
     FleetKind.ON_DEMAND: Interrupted.IS_KEPT,
     FleetKind.MOCK: Interrupted.IS_LOST,
 }
-
-
-@contextmanager
-def running_fleet(settings: Settings, roles: Sequence[str], parallel: int = 0) -> Iterator[Interrupted]:
-    """Provide a fleet as `fleet_for_job` does. Yields the fate of an interrupted job."""
-    with fleet_for_job(settings, roles, parallel, print_note, lingers=is_attended()) as kind:
-        yield _FATES[kind]
 
 
 def open_job_lines(jobs: Iterable[JobState]) -> list[str]:

@@ -1,22 +1,18 @@
-"""Makes a job of the arguments of `convoy run`: goals with the project's defaults, or a job file."""
+"""The options of `convoy run`, and whether its arguments are goals or a job file."""
 
 import os
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated, cast
 
-import msgspec
 import typer
 
-from codeconvoy.orchestrator.actions.project.defaults import JobDefaults
 from codeconvoy.orchestrator.actions.project.goals import (
     check_campaign,
-    choose_ref,
-    job_of_goals,
 )
-from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.orchestrator.client.options import JobOptions, make_job, read_job, refuse_issue
 from codeconvoy.orchestrator.ui.cli.arguments import (
     AgentOption,
     ArbiterOption,
@@ -34,13 +30,15 @@ from codeconvoy.orchestrator.ui.cli.arguments import (
     UncommittedOption,
     VerboseOption,
 )
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_note
+from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, is_interactive, print_note
 from codeconvoy.orchestrator.ui.cli.goal_checks import check_goals, check_quotes
-from codeconvoy.orchestrator.ui.cli.pr_options import IssueOption, PullRequestOptions, TrustOption, for_ref
-from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults, starting_point
+from codeconvoy.orchestrator.ui.cli.pr_options import IssueOption, PullRequestOptions, TrustOption
+from codeconvoy.orchestrator.ui.cli.starting_point import project_defaults
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import AcceptSpec, IssueLink, JobSpec
-from codeconvoy.schemas.paths import check_workspace
+from codeconvoy.schemas.job_spec import JobSpec
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
 
 _PATH = re.compile(r"\S*\.(?:ya?ml|json)|[\w~./-]*[./][\w-]+", re.ASCII)
 
@@ -150,9 +148,9 @@ class RunOptions:
     trust: TrustOption = None
     pull_request: PullRequestOptions = field(default_factory=PullRequestOptions)
 
-    def over(self, defaults: JobDefaults) -> JobDefaults:
-        """Return the defaults of convoy.toml, overridden by the options of the same names."""
-        return defaults.overridden(**{key: getattr(self, key, None) for key in defaults.__struct_fields__})
+    def for_client(self) -> JobOptions:
+        values = asdict(self) | asdict(self.pull_request)
+        return cast(JobOptions, {name: values[name] for name in JobOptions.__annotations__})
 
 
 def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
@@ -169,27 +167,10 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
         raise BadInput("GOAL", "there is nothing to do", "Give a job file, goals, or --issue NUMBER")
     check_quotes(arguments)
     if are_goals(arguments, options):
-        spec = _spec_of_goals(arguments, options, cache)
-    elif len(arguments) == 1 and os.path.exists(arguments[0]):
-        spec = spec_of_file(Path(arguments[0]), options, cache)
-    else:
-        raise _no_job_file(arguments)
-    if options.wait_for_answers is not None:
-        human = msgspec.structs.replace(spec.human, wait_for_answers=options.wait_for_answers)
-        spec = msgspec.structs.replace(spec, human=human)
-    if options.task_budget is not None:
-        budget = msgspec.structs.replace(spec.budget, task_usd=options.task_budget)
-        spec = msgspec.structs.replace(spec, budget=budget)
-    if options.escalate is not None:
-        spec = msgspec.structs.replace(spec, escalate=options.escalate)
-    spec = msgspec.structs.replace(spec, accept=_accept_of(spec.accept, options))
-    return msgspec.structs.replace(
-        spec,
-        pilot=spec.pilot if options.pilot is None else options.pilot,
-        forbid_silencing=spec.forbid_silencing or options.forbid_silencing,
-        preflight=spec.preflight and not options.no_preflight,
-        gate=spec.gate and not options.no_gate,
-    )
+        return _spec_of_goals(arguments, options, cache)
+    if len(arguments) == 1 and os.path.exists(arguments[0]):
+        return read_job(Path(arguments[0]), options.for_client(), cache, print_note)
+    raise _no_job_file(arguments)
 
 
 def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
@@ -197,53 +178,8 @@ def are_goals(arguments: Sequence[str], options: RunOptions) -> bool:
     return bool(options.agent) or not any(map(_is_meant_as_file, arguments))
 
 
-def _accept_of(accept: AcceptSpec, options: RunOptions) -> AcceptSpec:
-    """Return a job's `accept`, overridden by the options."""
-    given = {
-        "reviewers": tuple(options.review) if options.review else None,
-        "tester": options.tester,
-        "quorum": options.quorum,
-        "arbiter": options.arbiter,
-    }
-    return msgspec.structs.replace(
-        accept, **{key: value for key, value in given.items() if value is not None}
-    )
-
-
-def spec_of_file(path: Path, options: RunOptions, cache: Path) -> JobSpec:
-    """Return the job of a job file, overridden by the options. convoy.toml does not apply."""
-    if options.until:
-        raise BadInput("--until", f"{str(path)!r} is a file, not a goal", "Set until in the job file")
-    if options.plan:
-        raise BadInput("GOAL", f"{str(path)!r} is a file, not a goal to plan", "Set planner in the job file")
-    if options.issue:
-        raise BadInput("--issue", f"{str(path)!r} has its own tasks", "Leave out the job file")
-    spec = _overridden(load(path), options)
-    include = options.include_uncommitted
-    ref = choose_ref(
-        spec.repository, spec.ref, cache, print_note, include_uncommitted=include, job_file=path.resolve()
-    )
-    pull_request = for_ref(
-        options.pull_request.over(spec.pull_request), spec.repository, spec.ref, ref, cache
-    )
-    return msgspec.structs.replace(spec, ref=ref, pull_request=pull_request)
-
-
-def _overridden(spec: JobSpec, options: RunOptions) -> JobSpec:
-    names = ("prepare", "prepare_inputs", "check", "check_report", "recheck", "parallel")
-    chosen = options.over(
-        JobDefaults(budget=spec.budget.usd, **{name: getattr(spec, name) for name in names})
-    )
-    return msgspec.structs.replace(
-        spec,
-        budget=msgspec.structs.replace(spec.budget, usd=chosen.budget),
-        workspace=options.workspace or spec.workspace,
-        **{name: getattr(chosen, name) for name in names},
-    )
-
-
 def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> JobSpec:
-    folder, defaults = project_defaults()
+    _, defaults = project = project_defaults()
     if not (options.agent or defaults.agents):
         if options.plan:
             raise BadInput("--agent", "no agent is named to plan", "Use --agent NAME, or run `convoy init`")
@@ -251,39 +187,16 @@ def _spec_of_goals(goals: Sequence[str], options: RunOptions, cache: Path) -> Jo
             raise BadInput("--agent", "no agent is named", "Use --agent NAME, or run `convoy init`")
         raise _no_job_file(goals, ". `convoy init` saves the agent for this project")
     check_goals(goals)
-    if options.workspace:
-        check_workspace(options.workspace)
-    start = starting_point(cache, include_uncommitted=options.include_uncommitted)
-    chosen = options.over(defaults.moved(folder, start.path))
-    pull_request = for_ref(options.pull_request.over(None), start.repository, "HEAD", start.ref, cache)
-    issues: Mapping[int, str] = {}
-    if options.issue:
-        from codeconvoy.orchestrator.ui.cli.issues import goals_of_issues  # slow to import
-
-        issues = goals_of_issues(
-            start.repository, options.issue, options.pull_request.remote, options.trust or (), cache
-        )
-    goals = (*goals, *issues.values())
-    spec = job_of_goals(
-        start, chosen, goals, workspace=options.workspace, plan=options.plan, until=options.until
+    return make_job(
+        Path.cwd(), goals, options.for_client(), cache, print_note, project=project, confirm_issue=_confirm
     )
-    return _with_issues(msgspec.structs.replace(spec, pull_request=pull_request), tuple(issues))
 
 
-def _with_issues(spec: JobSpec, issues: Sequence[int]) -> JobSpec:
-    """Link a job's last tasks to these issues. If the tasks are still to be planned, link the whole job."""
-    names = [f"issue-{number}" if spec.tasks else "" for number in issues]
-    first = max(0, len(spec.tasks) - len(issues))
-    named = (
-        msgspec.structs.replace(task, id=name) for task, name in zip(spec.tasks[first:], names, strict=False)
-    )
-    spec = msgspec.structs.replace(spec, tasks=(*spec.tasks[:first], *named))
-    if spec.pull_request is None:
-        return spec
-    closes = tuple(IssueLink(issue=number, task=name) for number, name in zip(issues, names, strict=True))
-    return msgspec.structs.replace(
-        spec, pull_request=msgspec.structs.replace(spec.pull_request, closes=closes)
-    )
+def _confirm(goal: "IssueGoal") -> None:
+    if not is_interactive():
+        refuse_issue(goal)
+    if not typer.confirm("Give this text to an agent?", err=True):
+        raise BadInput(f"--issue {goal.number}", "it was not confirmed", "Give the goal in your own words")
 
 
 def _is_meant_as_file(argument: str) -> bool:

@@ -1,32 +1,27 @@
 """Submits a job from a terminal, on a fleet that is started for it if none is running."""
 
-from collections.abc import Awaitable, Callable
-
 import typer
 from msgspec.structs import replace
 from rich.console import Console
 
+from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.submit import Preview, workspace_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
-from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, preview_here, start_job, submit_job
-from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
-from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.ui.cli.boards import board_of_run
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
-    is_attended,
-    is_interactive,
     print_json,
     print_note,
     stderr,
     stdout,
+    terminal_control,
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.interrupts import attend
-from codeconvoy.orchestrator.ui.cli.own_fleet import running_fleet
+from codeconvoy.orchestrator.ui.cli.own_fleet import FATES
 from codeconvoy.orchestrator.ui.cli.watching import exit_with, show_to_end
+from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_spec import JobSpec
@@ -34,20 +29,28 @@ from codeconvoy.schemas.job_spec import JobSpec
 _START_UNCHECKED = "Start the agents anyway, and land their changes unchecked until the check passes?"
 
 
-def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False) -> JobState:
-    """Submit a job and watch it, on a fleet of its own if none is running. Exit with 1 unless it succeeds."""
-    is_starting = not has_standing_fleet(load_settings())
-    looked = checked_preview(spec, runs_here=is_starting)
+def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False, job_id: str = "") -> JobState:
+    """Submit a job, unless it is the open job `job_id`, and watch it. Exit with 1 unless it succeeds."""
 
     async def begin(fleet: Fleet) -> str:
-        job_id = await submit_job(fleet, looked, print_note, is_starting=is_starting)
-        if output is Output.TEXT:
-            _show_submitted(stderr(), looked, job_id, await workspace_of(fleet, looked, job_id))
-        return job_id
+        begun = await job.begin(fleet)
+        if job.preview is not None and output is Output.TEXT:
+            _show_submitted(stderr(), job.preview, begun, await workspace_of(fleet, job.preview, begun))
+        return begun
 
-    ended = _run_to_end(looked.spec, begin, output, is_verbose)
+    async def work(fleet: Fleet) -> JobState:
+        return await attend(
+            fleet,
+            show_link(begin(fleet)),
+            lambda begun: show_to_end(fleet, begun, output, is_new=True, is_verbose=is_verbose),
+            FATES[job.fleet_kind],
+        )
+
+    with terminal_control().attend(spec, job_id) as job, board_of_run() as show_link:
+        ended = with_fleet(work, prepares=True)
     if (
-        needs_confirmation(ended)
+        not job_id
+        and needs_confirmation(ended)
         and not ended.is_cancel_requested
         and typer.confirm(_START_UNCHECKED, err=True)
     ):
@@ -57,38 +60,24 @@ def run_spec(spec: JobSpec, output: Output, *, is_verbose: bool = False) -> JobS
     return ended
 
 
-def resume(job_id: str, spec: JobSpec, output: Output, *, is_verbose: bool = False) -> None:
-    """Watch a job that has not ended, on a fleet that has its roles. Exit with 1 unless it succeeds."""
-
-    async def begin(fleet: Fleet) -> str:
-        return job_id
-
-    exit_with(_run_to_end(spec, begin, output, is_verbose))
-
-
-def _run_to_end(
-    spec: JobSpec, begin: Callable[[Fleet], Awaitable[str]], output: Output, is_verbose: bool
-) -> JobState:
-    async def work(fleet: Fleet) -> JobState:
-        return await attend(
-            fleet,
-            show_link(begin(fleet)),
-            lambda job_id: show_to_end(fleet, job_id, output, is_new=True, is_verbose=is_verbose),
-            then,
+def run_continuation(continuation: Continuation, output: Output, *, is_verbose: bool) -> None:
+    """Watch the job in which some work goes on, as `run_spec` does."""
+    if (spec := continuation.successor) is not None:
+        budget = f", with a budget of {dollars(spec.budget.usd)}" if spec.budget.usd else ""
+        subject = (
+            "its work" if (state := continuation.state) is None else f"task {state.task.task_id[:SHORT_ID]}"
         )
-
-    with (
-        running_fleet(load_settings(), roles_asked(spec), spec.parallel) as then,
-        board_of_run() as show_link,
-    ):
-        return with_fleet(work, prepares=True)
+        print_note(f"Job {continuation.job.job_id} takes no more work. A new job continues {subject}{budget}")
+        run_spec(spec, output, is_verbose=is_verbose)
+    else:
+        assert continuation.job.spec is not None, "only an accepted job is continued"
+        run_spec(continuation.job.spec, output, is_verbose=is_verbose, job_id=continuation.job_id)
 
 
 def submit_detached(spec: JobSpec, output: Output) -> None:
     """Submit a job to a fleet that runs until its end, and print its id."""
-    settings = load_settings()
-    looked = checked_preview(spec, runs_here=not has_standing_fleet(settings))
-    started = start_job(settings, looked, print_note, lingers=is_attended())
+    control = terminal_control()
+    looked, started = control.start_blocking(spec)
     job_id, workspace = started.job_id, started.workspace
     if output is Output.JSON:
         name = workspace or looked.spec.workspace
@@ -104,15 +93,9 @@ def submit_detached(spec: JobSpec, output: Output) -> None:
         )
     else:
         _show_submitted(stderr(), looked, job_id, workspace)
-        if started.fleet is not FleetKind.STANDING:
+        if control.starts_workers:
             stderr().print(f"Watch it: convoy watch {job_id[:SHORT_ID]}. Stop the fleet: convoy down")
         stdout().print(job_id)
-
-
-def checked_preview(job: JobSpec, *, runs_here: bool = False) -> Preview:
-    """Call `preview_here` for a job that is started from this terminal, and print its warnings."""
-    job = replace(job, human=replace(job.human, at_terminal=is_interactive()))
-    return preview_here(load_settings(), job, print_note, runs_here=runs_here)
 
 
 def _show_submitted(console: Console, looked: Preview, job_id: str, workspace: str) -> None:

@@ -15,10 +15,10 @@ def starting_point(cache: Path, ref: str = "HEAD", *, include_uncommitted: bool)
     return find_start(Path.cwd(), cache, ref, print_note, include_uncommitted=include_uncommitted)
 
 
-def project_defaults() -> tuple[Path, JobDefaults]:
-    """Return the folder and the defaults of the nearest convoy.toml, and print which file that is."""
+def project_defaults() -> tuple[Path | None, JobDefaults]:
+    """Return the nearest convoy.toml with its defaults, and print which file that is."""
     here = Path.cwd()
     path, defaults = find_defaults(here, find_root(here))
     if path is not None:
         stderr().print(plain(f"Using {os.path.relpath(path)}"))
-    return (path.parent if path else here), defaults
+    return path, defaults

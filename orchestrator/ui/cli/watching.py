@@ -9,12 +9,17 @@ from contextlib import nullcontext, suppress
 import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import plain
-from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
-from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, read_patiently
 from codeconvoy.orchestrator.ui.board.timelines import Timelines
-from codeconvoy.orchestrator.ui.cli.common import Output, print_json, print_note, stderr, stdout, with_fleet
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    print_json,
+    print_note,
+    stderr,
+    stdout,
+    terminal_control,
+    with_fleet,
+)
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.live_screen import live_screen
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
@@ -78,7 +83,7 @@ async def show_to_end(
     if output is Output.JSON:
         return ended
     console.print()
-    last = await read_patiently(lambda: read_job_view(fleet, ended))
+    last = await terminal_control().read_patiently(lambda: read_job_view(fleet, ended))
     for name, value in summary(last, now_ms(), os.getcwd()):
         console.print(f"{name:<10}{value}", soft_wrap=True)
     for state, command in await draft_commands(fleet, ended):
@@ -157,13 +162,13 @@ async def follow(
 async def _poll(
     fleet: Fleet, job_id: str, read: Callable[[], Awaitable[JobView | None]], show: Show, *, every_poll: bool
 ) -> JobState:
-    settings = load_settings()
+    control = terminal_control()
     before: JobView | None = None
     clock = asyncio.get_running_loop().time
     changed_at, is_explained = clock(), False
     while True:
-        view = await read_patiently(read)
-        if not is_explained and clock() - changed_at > SETTLE_SECONDS and is_disturbed(settings):
+        view = await control.read_patiently(read)
+        if not is_explained and clock() - changed_at > SETTLE_SECONDS and control.is_disturbed:
             changed_at = clock()  # the cause is printed already
         if view is None and before is None and clock() - changed_at > PROJECTION_SECONDS:
             reason = f"job {job_id} has not reached it after {PROJECTION_SECONDS:.0f} s"
@@ -191,7 +196,7 @@ async def _poll(
 
 def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> None:
     """Show a job until it has ended. Exit with 1 unless it succeeds."""
-    was_down = not has_working_fleet(load_settings(), print_note)
+    was_down = not terminal_control().is_working
 
     async def work(fleet: Fleet) -> JobState:
         projection = fleet.jobs()
@@ -210,4 +215,4 @@ def watch_job(job: str | None, output: Output, *, is_verbose: bool = False) -> N
 async def _explain_standstill(fleet: Fleet, view: JobView | None) -> str:
     if view is None:
         return "See `convoy doctor`"
-    return (await read_patiently(lambda: with_absent_roles(fleet, view))).standstill
+    return (await terminal_control().read_patiently(lambda: with_absent_roles(fleet, view))).standstill

@@ -2,25 +2,25 @@
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from typing_extensions import override
 
+from codeconvoy.orchestrator.actions.continuation import Continuation
 from codeconvoy.orchestrator.actions.delegation import (
     delegated_job,
     delegated_successor,
     job_with_text,
     key_of_job,
 )
-from codeconvoy.orchestrator.actions.project.goals import find_start, job_of_goals
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
 from codeconvoy.orchestrator.actions.project.working_tree import find_root
 from codeconvoy.orchestrator.client import AsyncClient, JobReport
-from codeconvoy.orchestrator.client.visits import FleetVisit
-from codeconvoy.orchestrator.hosting.local.job_fleet import preview_here
-from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
-from codeconvoy.orchestrator.ui.mcp.launches import Launch, Launches
-from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job, find_job_or_task
+from codeconvoy.orchestrator.client.control import FleetVisit, JobControl, Steer
+from codeconvoy.orchestrator.client.launches import Launch, Launches
+from codeconvoy.orchestrator.client.options import JobOptions, make_job
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job_or_task
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -57,13 +57,12 @@ class Delegate(AsyncClient):
         settings, notes = self._settings, list[str]()
 
         def make() -> tuple[JobSpec, str]:
-            file, defaults = self._defaults.read()
-            start = find_start(
-                self._directory, settings.cache, "HEAD", notes.append, include_uncommitted=include_uncommitted
+            options = JobOptions(until=until, include_uncommitted=include_uncommitted)
+            spec = make_job(
+                self._directory, goals, options, settings.cache, notes.append, project=self._defaults.read()
             )
-            spec = job_of_goals(start, defaults.moved(file.parent, start.path), goals, until=until)
             spec = delegated_job(spec, budget, is_sandboxed=not settings.unsandboxed)
-            preview_here(settings, spec, notes.append, runs_here=not has_standing_fleet(settings))
+            JobControl(settings, notes.append).preview(spec)
             return spec, key_of_job(spec, open_source(spec.repository, "HEAD", settings.cache).commit)
 
         spec, key = await asyncio.to_thread(make)
@@ -104,7 +103,7 @@ class Delegate(AsyncClient):
     async def tell_once(self, task_or_job: str, text: str) -> tuple[str, bool]:
         """Return the job to wait for, and whether it had the text already, so that nothing was sent."""
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
-        async with self._continuing, self._visit() as visit:
+        async with self._continuing, self._control.visit() as visit:
             job, task = await self._find_own(visit, task_or_job, prefers_task=True)
             known = job_with_text(job, task, text, await visit.fleet.jobs().jobs())
             return known or await self.tell(task_or_job, text), bool(known)
@@ -112,30 +111,32 @@ class Delegate(AsyncClient):
     @override
     async def retry(self, task_or_job: str, *, budget: float | None = None) -> str:
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
-        async with self._continuing, self._visit() as visit:
+        async with self._continuing, self._control.visit() as visit:
             await self._find_own(visit, task_or_job)
             return await super().retry(task_or_job, budget=budget)
 
     @override
     async def cancel(self, task_or_job: str, reason: str = "") -> JobReport:
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
-        async with self._visit() as visit:
+        async with self._control.visit() as visit:
             await self._find_own(visit, task_or_job)
             return await super().cancel(task_or_job, reason)
 
     @override
-    async def _go_on(
-        self, visit: FleetVisit, job: JobState, successor: JobSpec | None, taken_by: str = ""
-    ) -> str:
-        if taken_by not in ("", job.job_id):
-            # The job has ended while a message was on its way, so the fleet has given it a whole new budget.
-            await super().cancel(taken_by, "it is started again with the rest of the budget")
-            return await super().retry(taken_by)
-        if successor is not None:
-            limit = self._defaults.read()[1].budget
-            successor = delegated_successor(successor, job, await visit.fleet.jobs().jobs(), limit)
-        job_id = await super()._go_on(visit, job, successor, taken_by)
-        return (await find_job(visit.fleet.jobs(), job_id)).job_id  # the next call must see its budget
+    async def _steer(self, steer: Steer) -> str:
+        async def within_budget(steering: Steering) -> Continuation:
+            continuation = await steer(steering)
+            if continuation.is_in_new_job and continuation.successor is None:
+                # The job has ended while a message was on its way, so the fleet has given it a new budget.
+                await steering.cancel(continuation.job_id, "it is started again with the rest of the budget")
+                await steering.wait_for_end(continuation.job_id)
+                continuation = await steering.retry(continuation.job_id)
+            if (successor := continuation.successor) is not None:
+                jobs, limit = await steering.fleet.jobs().jobs(), self._defaults.read()[1].budget
+                successor = delegated_successor(successor, continuation.job, jobs, limit)
+            return replace(continuation, successor=successor)
+
+        return (await self.status(await super()._steer(within_budget))).job_id  # the next call must see it
 
     async def _find_own(
         self, visit: FleetVisit, wanted: str, *, prefers_task: bool = False

@@ -6,9 +6,9 @@ All text of agents, commands and repositories is below the key `data`. The other
 from collections.abc import Iterator, Sequence
 from typing import Any, TypeVar
 
+from codeconvoy.orchestrator.client.launches import Launch
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.mcp.delegate import Launched
-from codeconvoy.orchestrator.ui.mcp.launches import Launch
 from codeconvoy.orchestrator.views.campaign import CampaignView
 from codeconvoy.orchestrator.views.goals import GoalState
 from codeconvoy.orchestrator.views.history.history import Causes

@@ -8,17 +8,15 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from msgspec.structs import replace
-
-from codeconvoy.orchestrator.actions.project.goals import job_of_goals, read_project
+from codeconvoy.orchestrator.actions.project.goals import read_project
+from codeconvoy.orchestrator.client.options import JobOptions, make_job
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.hosting.local.leases import has_standing_fleet
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.text import displayed
 from codeconvoy.orchestrator.ui.board.visit import PageView, Visit
 from codeconvoy.orchestrator.views.able_roles import obstacles_of
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job_spec import MAX_PARALLEL, AcceptSpec, JobSpec
+from codeconvoy.schemas.job_spec import MAX_PARALLEL, JobSpec
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.votes import PERSON
 
@@ -41,8 +39,7 @@ async def show(visit: Visit) -> PageView:
         ]
         reviewers = [name for name, role in fleet.roles.items() if role.kind is RoleKind.REVIEW]
         agents = list(dict.fromkeys((*defaults.agents, *agents)))
-        starts_workers = not has_standing_fleet(visit.options.settings)
-        unable = await obstacles_of(fleet, (*agents, *reviewers), starts_workers=starts_workers)
+        unable = await obstacles_of(fleet, (*agents, *reviewers), starts_workers=visit.control.starts_workers)
         values = {
             "obstacle": "",
             "file": file,
@@ -67,17 +64,24 @@ def job_of_form(form: Form, fleet: Fleet) -> JobSpec:
     goals = [goal.strip() for goal in _SEPARATOR.split(form.text("goals")) if goal.strip()]
     if not (agents := tuple(form.fields.get("agent", ()))):
         raise BadInput("agents", "none is chosen", "Choose at least one")
-    _, start, defaults = read_project(
-        Path.cwd(), fleet.cache, lambda warning: None, include_uncommitted=form.has("uncommitted")
-    )  # the form has warned
-    # The form shows a command without its secrets, so an unchanged one is taken from the file.
-    commands = {
-        name: form.text(name)
-        for name in ("check", "prepare")
-        if form.has(name) and form.text(name) != displayed(getattr(defaults, name), fleet.redact)
-    }
-    parallel = form.number("parallel") if form.has("parallel") else None
-    chosen = defaults.overridden(agent=agents, budget=form.amount("budget"), parallel=parallel, **commands)
+    warnings = list[str]()  # the form has shown them
+    *_, defaults = read_project(Path.cwd(), fleet.cache, warnings.append, include_uncommitted=False)
+
+    def edited(name: str) -> str | None:
+        # The form shows a command without its secrets, so an unchanged one is taken from the file.
+        shown = displayed(getattr(defaults, name), fleet.redact)
+        return form.text(name) if form.has(name) and form.text(name) != shown else None
+
     reviewers = tuple(form.fields.get("reviewer", ()))
-    accept = AcceptSpec(reviewers=reviewers, arbiter=PERSON if len(reviewers) > 1 else "")
-    return replace(job_of_goals(start, chosen, goals, plan=form.has("plan")), accept=accept)
+    options = JobOptions(
+        agent=agents,
+        plan=form.has("plan"),
+        check=edited("check"),
+        prepare=edited("prepare"),
+        budget=form.amount("budget"),
+        parallel=form.number("parallel") if form.has("parallel") else None,
+        include_uncommitted=form.has("uncommitted"),
+        review=reviewers,
+        arbiter=PERSON if len(reviewers) > 1 else None,
+    )
+    return make_job(Path.cwd(), goals, options, fleet.cache, warnings.append)

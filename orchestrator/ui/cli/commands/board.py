@@ -6,7 +6,6 @@ import os
 import re
 import signal
 import sys
-import threading
 from contextlib import ExitStack, nullcontext
 from typing import Annotated
 
@@ -19,7 +18,6 @@ from codeconvoy.orchestrator.hosting.local.data_directory import create_data
 from codeconvoy.orchestrator.hosting.local.leases import has_fleet, lease
 from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, READERS
 from codeconvoy.orchestrator.hosting.processes.stop_signals import on_signals, terminating
-from codeconvoy.orchestrator.job_file.loading import roles_asked
 from codeconvoy.orchestrator.ui.board.address import (
     LOOPBACK,
     BoardOptions,
@@ -27,10 +25,8 @@ from codeconvoy.orchestrator.ui.board.address import (
     listening,
 )
 from codeconvoy.orchestrator.ui.cli.common import not_empty, print_note, stdout
-from codeconvoy.orchestrator.ui.cli.own_fleet import running_fleet
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import SERVICE_ROLES
-from codeconvoy.schemas.job_spec import JobSpec
 
 _HOST_NAME = re.compile(r"[\w.-]+|\[?[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*\]?")
 
@@ -58,7 +54,7 @@ def board(
     """Follow and steer a fleet in the browser, until you press Ctrl-C.
 
     The link that it prints holds a random token, unless CONVOY_BOARD_TOKEN sets one. If no fleet is
-    running, one is started, and stops with the board.
+    running, one is started. The jobs that you start on the board go on without it.
 
     ```sh
     convoy board
@@ -77,23 +73,14 @@ def board(
     if not has_fleet(settings):
         create_data(settings.data)  # it keeps the board's address
     with terminating(), ExitStack() as stack:
-        leases, turn = ExitStack(), threading.Lock()
-
-        def provide_workers(spec: JobSpec) -> None:
-            with turn:
-                leases.enter_context(running_fleet(settings, roles_asked(spec), spec.parallel))
-
         options = stack.enter_context(
             listening(
-                settings, provide_workers, host=host, port=port, allowed_hosts=names, is_read_only=read_only
+                settings, say=print_note, host=host, port=port, allowed_hosts=names, is_read_only=read_only
             )
         )
         components = READERS if read_only else (*FOLDS, *SERVICE_ROLES)
-        if stack.enter_context(lease(settings, components, print_note)) is not None:
-            print_note(
-                "The fleet stops with this board. `convoy retry` continues a job that is cut off by that."
-            )
-        stack.enter_context(leases)
+        if stack.enter_context(lease(settings, components, print_note)) is not None and not read_only:
+            print_note("The jobs that you start here go on without this board. Stop them: convoy down")
         stack.enter_context(nullcontext() if read_only else announced(options))
         asyncio.run(_serve_until_signal(options))
 

@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from codeconvoy.orchestrator.fleet.client import user_name
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
 from codeconvoy.orchestrator.fleet.wording import duration, plain
 from codeconvoy.orchestrator.ui.cli.arguments import (
@@ -19,19 +18,19 @@ from codeconvoy.orchestrator.ui.cli.common import (
     print_table,
     stderr,
     stdout,
+    terminal_control,
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.as_json import job_json
 from codeconvoy.orchestrator.views.cost import spending
 from codeconvoy.orchestrator.views.job_view import JobView
-from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 
 if TYPE_CHECKING:
-    from codeconvoy.orchestrator.actions.cancel import Stopped
+    from codeconvoy.orchestrator.client.steering import Stopped
 
 
 def watch(job: JobId = None, output: OutputOption = Output.TEXT, is_verbose: VerboseOption = False) -> None:
@@ -100,20 +99,16 @@ def cancel_job(
     convoy cancel 8680e1d2
     ```
     """
-    from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
     from codeconvoy.orchestrator.ui.cli.watching import show_to_end
 
-    async def work(fleet: Fleet) -> JobState | Stopped:
-        found, task = await find_job_or_task(fleet.jobs(), job)
-        if task is not None:
-            return await cancel_task(fleet, task.task.task_id, reason, waits=not no_wait)
-        if found.ended:
-            return found
-        await cancel(fleet, found.job_id, user_name(), reason)
-        return found if no_wait else await show_to_end(fleet, found.job_id, output, is_verbose=is_verbose)
+    async def work(fleet: Fleet) -> "JobState | Stopped":
+        cancelled = await terminal_control().steering(fleet).cancel(job, reason, waits=not no_wait)
+        if not isinstance(cancelled, JobState) or cancelled.ended or no_wait:
+            return cancelled
+        return await show_to_end(fleet, cancelled.job_id, output, is_verbose=is_verbose)
 
     ended = with_fleet(work, writes=True)
-    if isinstance(ended, Stopped):
+    if not isinstance(ended, JobState):
         _show_stopped(ended, output)
     elif ended.ended and ended.status is not JobStatus.CANCELLED:
         when = "has ended with another status" if ended.is_cancel_requested else "had ended already"

@@ -37,7 +37,7 @@ from codeconvoy.orchestrator.ui.cli.common import (
     with_fleet,
 )
 from codeconvoy.orchestrator.ui.cli.pr_options import AllowCiOption, TrustOption
-from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
+from codeconvoy.orchestrator.ui.cli.running import run_spec
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus
@@ -263,7 +263,9 @@ class _Fixer:
                 return
             print_note(f"Waiting for job {running.job_id}")
             _to_its_end(
-                partial(resume, running.job_id, running.spec, self.output, is_verbose=self.is_verbose)
+                partial(
+                    run_spec, running.spec, self.output, is_verbose=self.is_verbose, job_id=running.job_id
+                )
             )
 
     def _reload(self) -> None:

@@ -1,8 +1,12 @@
 """`convoy publish`: publishes the work of a job that has ended without it."""
 
+from dataclasses import asdict
+from typing import cast
+
 import typer
 
 from codeconvoy.orchestrator.actions.publish import NOT_PUBLISHED, publish_work_of
+from codeconvoy.orchestrator.client.options import JobOptions, pull_request_of
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
@@ -31,9 +35,8 @@ def publish_job(
 
     async def work(fleet: Fleet) -> str:
         found = await find_job(fleet.jobs(), job)
-        return await publish_work_of(
-            fleet, found, options.over(found.spec.pull_request if found.spec else None)
-        )
+        known = found.spec.pull_request if found.spec else None
+        return await publish_work_of(fleet, found, pull_request_of(known, cast(JobOptions, asdict(options))))
 
     published = with_fleet(work, writes=True)
     if output is Output.JSON:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.client.options import read_job
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.ui.cli.arguments import (
@@ -19,13 +20,15 @@ from codeconvoy.orchestrator.ui.cli.common import (
     OutputOption,
     is_interactive,
     print_json,
+    print_note,
     stderr,
     stdout,
+    terminal_control,
 )
 from codeconvoy.orchestrator.ui.cli.option_errors import naming_options
 from codeconvoy.orchestrator.ui.cli.option_groups import with_option_groups
-from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, spec_of_arguments, spec_of_file
-from codeconvoy.orchestrator.ui.cli.running import checked_preview, run_spec, submit_detached
+from codeconvoy.orchestrator.ui.cli.run_options import RunOptions, are_goals, spec_of_arguments
+from codeconvoy.orchestrator.ui.cli.running import run_spec, submit_detached
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 from codeconvoy.schemas.job.campaign.goals import title_of
 
@@ -62,7 +65,7 @@ def run(
     with naming_options(options, has_job_file=not are_goals(what or (), options)):
         spec = spec_of_arguments(what or (), options, load_settings().cache)
         if options.is_dry_run:
-            _show_preview(checked_preview(spec), options.output)
+            _show_preview(terminal_control().preview(spec, is_dry_run=True), options.output)
             return
         if options.is_detached:
             submit_detached(spec, options.output)
@@ -90,10 +93,9 @@ def submit_job(
     JOB=$(convoy submit job.yaml) && convoy watch $JOB
     ```
     """
-    options = RunOptions(include_uncommitted=include_uncommitted)
-    spec = spec_of_file(job, options, load_settings().cache)
+    spec = read_job(job, {"include_uncommitted": include_uncommitted}, load_settings().cache, print_note)
     if dry_run:
-        _show_preview(checked_preview(spec), output)
+        _show_preview(terminal_control().preview(spec, is_dry_run=True), output)
     else:
         submit_detached(spec, output)
 

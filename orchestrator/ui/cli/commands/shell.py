@@ -4,6 +4,7 @@ import asyncio
 import shlex
 from contextlib import nullcontext
 from dataclasses import replace
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -55,8 +56,8 @@ def shell(
     """
     settings = load_settings()
     start = starting_point(settings.cache, ref, include_uncommitted=include_uncommitted)
-    folder, defaults = project_defaults()
-    defaults = defaults.moved(folder, start.path).overridden(prepare=prepare)
+    file, defaults = project_defaults()
+    defaults = defaults.moved(file.parent if file else Path.cwd(), start.path).overridden(prepare=prepare)
     prepare = defaults.prepare
     tree = local_tree(settings, start.repository, start.ref)
     if tree.missing:

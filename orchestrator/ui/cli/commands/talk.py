@@ -6,10 +6,8 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.tell import tell, tell_if_job
-from codeconvoy.orchestrator.fleet.settings import load_settings
+from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.job_file.task_commands import check_text
 from codeconvoy.orchestrator.ui.cli.arguments import TaskId, VerboseOption
 from codeconvoy.orchestrator.ui.cli.common import (
@@ -17,15 +15,11 @@ from codeconvoy.orchestrator.ui.cli.common import (
     OutputOption,
     not_empty,
     print_json,
-    print_note,
     stdout,
-    stored_fleet,
-    with_fleet,
+    terminal_control,
 )
-from codeconvoy.orchestrator.ui.cli.running import resume, run_spec
-from codeconvoy.orchestrator.views.lookup import default_recipient
+from codeconvoy.orchestrator.ui.cli.running import run_continuation
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.schemas.job.state import JobState
 
 Recipient = Annotated[
     str | None,
@@ -102,34 +96,17 @@ def _send(
     if text == "-":
         text = sys.stdin.buffer.read().decode(errors="replace")
     check_text(text)
-    was_down = not has_working_fleet(load_settings(), print_note)
-    with stored_fleet(writes=True):
-        if given is None:
-            task = with_fleet(lambda fleet: default_recipient(fleet.jobs(), text, is_answer=is_answer))
-        if not is_answer and (
-            ruled := with_fleet(partial(tell_if_job, wanted=task, text=text, usd=budget), writes=True)
-        ):
-            _show_rule(ruled, output, is_verbose=is_verbose, was_down=was_down)
-            return
-        told = with_fleet(lambda fleet: tell(fleet, task, text, is_answer=is_answer, usd=budget), writes=True)
-        job, task_id = told.job, told.task.task_id
-        assert job.spec is not None, "a job with tasks has a spec"
-        if (spec := told.follow_up) is not None:
-            limit = f", with a budget of ${spec.budget.usd:.2f}" if spec.budget.usd else ""
-            print_note(f"Job {job.job_id} has ended. A new job continues the task{limit}")
-            run_spec(spec, output, is_verbose=is_verbose)
-        elif was_down or told.taken_by != job.job_id:  # no other command keeps a fleet running for that job
-            resume(told.taken_by, job.spec, output, is_verbose=is_verbose)
+    wanted = None if given is None else task
+    tell = partial(Steering.tell, wanted=wanted, text=text, budget=budget, is_answer=is_answer)
+    with terminal_control().steer_attended(tell) as (continuation, needs_workers):
+        job_id, state = continuation.job_id, continuation.state
+        if needs_workers:
+            run_continuation(continuation, output, is_verbose=is_verbose)
         elif output is Output.JSON:
-            print_json({"job_id": told.taken_by, "task_id": task_id})
+            print_json({"job_id": job_id} | ({"task_id": state.task.task_id} if state else {}))
+        elif state is None:
+            stdout().print(f"All running and later agents of job {job_id[:SHORT_ID]} get the rule")
         else:
-            stdout().print(f"Sent. Follow the agent: convoy task show {task_id[:SHORT_ID]} --follow")
-
-
-def _show_rule(job: JobState, output: Output, *, is_verbose: bool, was_down: bool) -> None:
-    if was_down and job.spec is not None:
-        resume(job.job_id, job.spec, output, is_verbose=is_verbose)
-    elif output is Output.JSON:
-        print_json({"job_id": job.job_id})
-    else:
-        stdout().print(f"All running and later agents of job {job.job_id[:SHORT_ID]} get the rule")
+            stdout().print(
+                f"Sent. Follow the agent: convoy task show {state.task.task_id[:SHORT_ID]} --follow"
+            )

@@ -9,19 +9,17 @@ import msgspec
 import typer
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
-from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain
-from codeconvoy.orchestrator.hosting.local.leases import has_working_fleet
 from codeconvoy.orchestrator.ui.cli.arguments import JobId, TaskId
 from codeconvoy.orchestrator.ui.cli.common import (
     Output,
     OutputOption,
     print_content,
     print_json,
-    print_note,
     print_table,
     stderr,
     stdout,
+    terminal_control,
     text_json,
     with_fleet,
 )
@@ -150,7 +148,7 @@ def show(
 
 
 def _follow(task: str | None, output: Output) -> None:
-    was_down = not has_working_fleet(load_settings(), print_note)
+    was_down = not terminal_control().is_working
 
     async def work(fleet: Fleet) -> None:
         job, state = await find_task(fleet.jobs(), task)

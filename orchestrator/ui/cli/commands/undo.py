@@ -4,12 +4,16 @@ from typing import Annotated
 
 import typer
 
-from codeconvoy.orchestrator.actions.undo import Undone, undo
-from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import plain
 from codeconvoy.orchestrator.ui.cli.arguments import JobId
-from codeconvoy.orchestrator.ui.cli.common import Output, OutputOption, print_json, stdout, with_fleet
-from codeconvoy.orchestrator.views.lookup import find_job
+from codeconvoy.orchestrator.ui.cli.common import (
+    Output,
+    OutputOption,
+    print_json,
+    stdout,
+    terminal_control,
+    with_fleet,
+)
 
 
 def undo_job(
@@ -28,11 +32,8 @@ def undo_job(
     convoy undo 5f0c --file src/app.py
     ```
     """
-
-    async def work(fleet: Fleet) -> Undone:
-        return await undo(fleet, await find_job(fleet.jobs(), job), tuple(files or ()))
-
-    done = with_fleet(work, writes=True)
+    control = terminal_control()
+    done = with_fleet(lambda fleet: control.steering(fleet).undo(job, files or ()), writes=True)
     if output is Output.JSON:
         print_json({"change": done.change, "summary": done.summary, "published": done.published})
         return

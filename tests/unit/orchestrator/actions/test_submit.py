@@ -8,10 +8,10 @@ from typing import cast
 import pytest
 
 from codeconvoy.orchestrator.actions.submit import preview, submit
+from codeconvoy.orchestrator.client import control
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, StartedJob
 from codeconvoy.orchestrator.job_file.loading import load
-from codeconvoy.orchestrator.ui.cli import running
 from codeconvoy.orchestrator.ui.cli.commands.run import submit_job
 from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.schemas.errors import BadInput, Unavailable
@@ -188,8 +188,8 @@ def test_a_job_waits_for_a_fleet_that_is_just_starting(
 def test_the_json_of_a_submission_always_names_a_workspace(place, monkeypatch, capsys, chosen):
     file = place / "job.yaml"
     file.write_text(f"repository: repo\ngoal: tidy\nfiles: [a.py]\n{EDITS}")
-    monkeypatch.setattr(running, "has_standing_fleet", lambda settings: True)
-    monkeypatch.setattr(running, "start_job", lambda *_, **how: StartedJob("id", chosen, FleetKind.STANDING))
+    monkeypatch.setattr(control, "has_standing_fleet", lambda settings: True)
+    monkeypatch.setattr(control, "start_job", lambda *_, **how: StartedJob("id", chosen, FleetKind.STANDING))
     submit_job(file, output=Output.JSON)
     printed = json.loads(capsys.readouterr().out)
     assert printed["workspace"].startswith(chosen or "repo-head-")

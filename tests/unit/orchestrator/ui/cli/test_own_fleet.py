@@ -10,15 +10,15 @@ import pytest
 import typer
 from redis.exceptions import ConnectionError as RedisConnectionError
 
+from codeconvoy.orchestrator.client import steering
 from codeconvoy.orchestrator.fleet.connection import Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import leases
-from codeconvoy.orchestrator.hosting.local.job_fleet import resumed_jobs
+from codeconvoy.orchestrator.hosting.local.job_fleet import FleetKind, fleet_for_job, resumed_jobs
 from codeconvoy.orchestrator.job_file.loading import spec_of_goals
-from codeconvoy.orchestrator.ui.cli import interrupts
 from codeconvoy.orchestrator.ui.cli.interrupts import attend, interruptible
-from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted, running_fleet
+from codeconvoy.orchestrator.ui.cli.own_fleet import Interrupted
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
@@ -34,15 +34,15 @@ def settings(tmp_path):
 
 
 def test_a_standing_fleet_is_used(settings):
-    with connection_file(settings.data, CONNECTION), running_fleet(settings, ["codex"]) as then:
-        assert then is Interrupted.GOES_ON
+    with connection_file(settings.data, CONNECTION), fleet_for_job(settings, ["codex"], 0, print) as kind:
+        assert kind is FleetKind.STANDING
 
 
 def test_a_fleet_that_is_stopping_gets_no_job(settings, monkeypatch):
     monkeypatch.setattr(leases, "START_SECONDS", 0.2)
     with connection_file(settings.data, CONNECTION), (settings.data / leases.LOCK).open("wb") as held:
         assert lock(held)
-        with pytest.raises(Unavailable, match="not ready"), running_fleet(settings, []):
+        with pytest.raises(Unavailable, match="not ready"), fleet_for_job(settings, [], 0, print):
             pass
 
 
@@ -60,7 +60,7 @@ def test_a_fleet_that_does_not_start_is_reported_with_its_reason(
     program.write_text(f"#!/bin/sh\n{script}\n")
     program.chmod(0o755)
     monkeypatch.setattr(sys, "executable", str(program))
-    with pytest.raises(kind, match=message), running_fleet(settings, []):
+    with pytest.raises(kind, match=message), fleet_for_job(settings, [], 0, print):
         pass
 
 
@@ -100,7 +100,7 @@ def interrupt(monkeypatch, first, second):
         await ended.wait()
         return job
 
-    monkeypatch.setattr(interrupts, "cancel", cancel)
+    monkeypatch.setattr(steering, "cancel", cancel)
     fleet = Mock(jobs=lambda: SimpleNamespace(job=watch))
     before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
     try:

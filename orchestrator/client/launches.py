@@ -14,11 +14,11 @@ from pathlib import Path
 
 import msgspec
 
+from codeconvoy.orchestrator.client.control import JobControl
 from codeconvoy.orchestrator.fleet.connection import find_redactor
 from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local.data_directory import LOGS, open_lock
-from codeconvoy.orchestrator.hosting.local.job_fleet import preview_here, start_job
 from codeconvoy.schemas import decoding
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
@@ -99,8 +99,8 @@ def _start(key: str) -> None:
         os.write(1, f"{redact(line)}\n".encode(errors="replace"))
 
     try:
-        settings, spec = load_settings(), decoding.from_json(sys.stdin.buffer.read(), type=JobSpec)
-        start_job(settings, preview_here(settings, spec, say), say, key=key)
+        control = JobControl(load_settings(), say)
+        control.start_blocking(decoding.from_json(sys.stdin.buffer.read(), type=JobSpec), key)
     except ConvoyError as error:
         # If the key is taken, the fleet has the same work, with another budget or other uncommitted changes.
         if not (isinstance(error, BadInput) and error.field == "key"):

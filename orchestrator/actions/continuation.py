@@ -1,0 +1,33 @@
+"""The result of a retry, a message or a rule: the job in which the work goes on."""
+
+from dataclasses import dataclass
+
+from codeconvoy.schemas.job.state import JobState, TaskState
+from codeconvoy.schemas.job_spec import JobSpec
+
+
+@dataclass(frozen=True, slots=True)
+class Continuation:
+    """Where work goes on. The client submits the successor, and provides workers."""
+
+    job: JobState
+    """The job that had the work last, as it was before."""
+    state: TaskState | None = None
+    """The task, as it was before; None if the whole job was meant."""
+    successor: JobSpec | None = None
+    """The new job that does the rest, if `job` takes no more work."""
+    taken_by: str = ""
+    """The id of the job that has accepted the work. It is a new one if `job` has ended meanwhile."""
+    is_ending: bool = False
+    """Nothing was done, since `job` is ending."""
+    is_repeated: bool = False
+    """The task had this message already, so nothing was sent."""
+
+    @property
+    def job_id(self) -> str:
+        """The job to wait for, once a successor is submitted."""
+        return self.taken_by or self.job.job_id
+
+    @property
+    def is_in_new_job(self) -> bool:
+        return self.successor is not None or self.job_id != self.job.job_id

@@ -1,0 +1,202 @@
+"""Gives jobs a fleet. Every front end starts and continues its jobs through `JobControl`.
+
+A detached job keeps a local fleet running until its end. An attended one has its fleet only while its caller
+watches it.
+"""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
+
+import msgspec
+from redis.exceptions import RedisError
+
+from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.submit import Preview
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.client.threads import in_thread, quietly
+from codeconvoy.orchestrator.fleet.connection import check_partitions, connect
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.redis_client import redis_unavailable
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.job_fleet import (
+    FleetKind,
+    StartedJob,
+    fleet_for_job,
+    hand_over,
+    keep_working,
+    preview_here,
+    start_job,
+    submit_job,
+)
+from codeconvoy.orchestrator.hosting.local.leases import (
+    LeaseGrant,
+    Say,
+    has_fleet,
+    has_history,
+    has_standing_fleet,
+    has_working_fleet,
+    stored_lease,
+)
+from codeconvoy.orchestrator.hosting.local.outages import is_disturbed, printing_outages, read_patiently
+from codeconvoy.orchestrator.job_file.loading import roles_asked
+from codeconvoy.schemas.job.state import SERVICE_ROLES, JobState
+from codeconvoy.schemas.job_spec import JobSpec
+
+T = TypeVar("T")
+Steer = Callable[[Steering], Awaitable[Continuation]]
+
+
+@dataclass(frozen=True, slots=True)
+class FleetVisit:
+    """A connection to a fleet."""
+
+    fleet: Fleet
+    grant: LeaseGrant | None
+    """None on a standing fleet."""
+
+
+@dataclass(frozen=True, slots=True)
+class AttendedJob:
+    """A job whose workers are ready."""
+
+    fleet_kind: FleetKind
+    preview: Preview | None
+    """None if the fleet has the job already."""
+    begin: Callable[[Fleet], Awaitable[str]]
+    """Submits a new job, and returns the job's id."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobControl:
+    """Uses the fleet of its settings, or starts a local one. Methods that are not async block."""
+
+    settings: Settings
+    say: Say
+    """Gets notes and warnings, also from other threads."""
+    lingers: bool = True
+    """A local fleet stays for the next command."""
+    is_watched: bool | None = None
+    """Whether a person is there to answer the questions of new jobs. None: as each job has it."""
+
+    @property
+    def starts_workers(self) -> bool:
+        """Whether the roles of a new job would run on this machine."""
+        return not has_standing_fleet(self.settings)
+
+    @property
+    def may_have_jobs(self) -> bool:
+        return has_fleet(self.settings) or has_history(self.settings)
+
+    @property
+    def is_working(self) -> bool:
+        """Whether a fleet may be working on open jobs. Ask before connecting, which may start one."""
+        return has_working_fleet(self.settings, self.say)
+
+    @property
+    def is_disturbed(self) -> bool:
+        """Whether a local fleet waits for a service or for disk space."""
+        return is_disturbed(self.settings)
+
+    async def read_patiently(self, read: Callable[[], Awaitable[T]]) -> T:
+        """Read from Redis, and wait for it if a local fleet is restarting it."""
+        return await read_patiently(read, self.settings)
+
+    def steering(self, fleet: Fleet) -> Steering:
+        return Steering(fleet, self.settings, self.say)
+
+    def preview(self, spec: JobSpec, *, is_dry_run: bool = False) -> Preview:
+        """Check a job against its repository and, if it would run there, against this machine."""
+        if self.is_watched is not None:
+            human = msgspec.structs.replace(spec.human, at_terminal=self.is_watched)
+            spec = msgspec.structs.replace(spec, human=human)
+        return preview_here(self.settings, spec, self.say, runs_here=not is_dry_run and self.starts_workers)
+
+    @asynccontextmanager
+    async def visit(self, *, writes: bool = False) -> AsyncIterator[FleetVisit]:
+        """Connect to the fleet. A local one that is not up is started without agents."""
+        lease = stored_lease(self.settings, self.say, writes=writes, lingers=self.lingers)
+        async with in_thread(lease) as grant, self._connect() as fleet:
+            yield FleetVisit(fleet, grant)
+
+    # Detached jobs
+
+    def start_blocking(self, spec: JobSpec, key: str = "") -> tuple[Preview, StartedJob]:
+        preview = self.preview(spec)
+        return preview, start_job(self.settings, preview, self.say, lingers=self.lingers, key=key)
+
+    async def start(self, spec: JobSpec, key: str = "") -> str:
+        """Start a job. A thread can't be cancelled, so each step has its own: Ctrl-C prevents the next."""
+        preview = await asyncio.to_thread(self.preview, spec)
+        async with in_thread(self._fleet_for(preview.spec)) as kind:
+            submit = partial(hand_over, self.settings, kind, preview, self.say, lingers=self.lingers, key=key)
+            return (await asyncio.to_thread(quietly, submit)).job_id
+
+    async def steer(self, steer: Steer) -> Continuation:
+        """Retry or tell. Then start the successor, or see that the job which has the work has workers."""
+        was_working = await asyncio.to_thread(lambda: self.is_working)
+        async with self.visit(writes=True) as visit:
+            continuation = await steer(self.steering(visit.fleet))
+            if continuation.successor is not None:
+                return replace(continuation, taken_by=await self.start(continuation.successor))
+            if _needs_workers(continuation, visit.grant, was_working) and (spec := continuation.job.spec):
+                provide = partial(keep_working, self.settings, continuation.job_id, spec, self.say)
+                await asyncio.to_thread(quietly, provide)
+            return continuation
+
+    # Attended jobs
+
+    @contextmanager
+    def attend(self, spec: JobSpec, job_id: str = "") -> Iterator[AttendedJob]:
+        """Provide the workers of a new job, or of the open job `job_id`, until the block ends."""
+        preview = None if job_id else self.preview(spec)
+
+        async def begin(fleet: Fleet) -> str:
+            if preview is None:
+                return job_id
+            return await submit_job(fleet, preview, self.say, is_starting=kind is not FleetKind.STANDING)
+
+        with self._fleet_for(preview.spec if preview else spec) as kind:
+            yield AttendedJob(kind, preview, begin)
+
+    @contextmanager
+    def steer_attended(self, steer: Steer) -> Iterator[tuple[Continuation, bool]]:
+        """Retry or tell. Yields also whether the work goes on only if the caller attends it in this block."""
+
+        async def run() -> Continuation:
+            async with self._connect() as fleet:
+                return await steer(self.steering(fleet))
+
+        was_working = self.is_working
+        with stored_lease(self.settings, self.say, writes=True, lingers=self.lingers) as grant:
+            continuation = asyncio.run(run())
+            yield continuation, _needs_workers(continuation, grant, was_working)
+
+    def _fleet_for(self, spec: JobSpec) -> AbstractContextManager[FleetKind]:
+        return fleet_for_job(self.settings, roles_asked(spec), spec.parallel, self.say, lingers=self.lingers)
+
+    @asynccontextmanager
+    async def _connect(self) -> AsyncIterator[Fleet]:
+        try:
+            with printing_outages(self.settings, self.say):
+                async with connect(self.settings, os.environ) as fleet:
+                    await check_partitions(fleet.bus, fleet.topics)
+                    yield fleet
+        except RedisError as error:
+            raise redis_unavailable(error) from error
+
+
+def is_idle(job: JobState, grant: LeaseGrant | None) -> bool:
+    """Return whether a job is open, but the fleet on demand has no workers for it, as after a reboot."""
+    if grant is None or job.spec is None or job.ended:
+        return False
+    return not grant.running >= {*SERVICE_ROLES, *(() if job.ends_as else roles_asked(job.spec))}
+
+
+def _needs_workers(continuation: Continuation, grant: LeaseGrant | None, was_working: bool) -> bool:
+    job = continuation.job
+    return continuation.is_in_new_job or is_idle(job, grant) or not (was_working or job.ended)

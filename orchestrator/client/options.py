@@ -1,0 +1,217 @@
+"""Makes a job of the options of `convoy run`: of goals with the project's defaults, or of a job file."""
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from codeconvoy.orchestrator.actions.project.defaults import JobDefaults, find_defaults
+from codeconvoy.orchestrator.actions.project.goals import (
+    Warn,
+    check_campaign,
+    choose_ref,
+    find_start,
+    job_of_goals,
+)
+from codeconvoy.orchestrator.actions.project.working_tree import find_root
+from codeconvoy.orchestrator.job_file.loading import load
+from codeconvoy.schemas.errors import BadInput
+from codeconvoy.schemas.job_spec import IssueLink, JobSpec, PullRequestSpec
+from codeconvoy.schemas.paths import check_workspace
+from codeconvoy.workers.git.remotes import find_remotes
+from codeconvoy.workers.git.source import open_source, ref_name
+
+if TYPE_CHECKING:
+    from codeconvoy.orchestrator.actions.pull_requests.issues import IssueGoal
+
+S = TypeVar("S", bound=Struct)
+
+
+class JobOptions(TypedDict, total=False):
+    """The options of `convoy run`, by their names. None stands for an absent one; an empty one overrides."""
+
+    agent: str | Sequence[str] | None
+    plan: bool
+    until: str | None
+    pilot: int | None
+    forbid_silencing: bool
+    check: str | None
+    check_report: str | None
+    recheck: str | None
+    prepare: str | None
+    budget: float | None
+    task_budget: float | None
+    escalate: str | None
+    parallel: int | None
+    include_uncommitted: bool
+    no_preflight: bool
+    no_gate: bool
+    workspace: str
+    review: Sequence[str] | None
+    tester: str | None
+    quorum: int | None
+    arbiter: str | None
+    wait_for_answers: bool | None
+    issue: Sequence[int] | None
+    trust: Sequence[str] | None
+    pr: bool
+    pr_base: str
+    pr_remote: str
+    pr_fork: str
+    allow_ci_changes: bool
+    allow_uncommitted: bool
+
+
+def refuse_issue(goal: "IssueGoal") -> None:
+    remedy = f"Confirm it at a terminal, or add --trust {goal.author or 'LOGIN'}"
+    raise BadInput(f"--issue {goal.number}", goal.doubt, remedy)
+
+
+def make_job(
+    here: Path,
+    goals: Sequence[str],
+    options: JobOptions,
+    cache: Path,
+    warn: Warn,
+    *,
+    project: tuple[Path | None, JobDefaults] | None = None,
+    confirm_issue: Callable[["IssueGoal"], None] = refuse_issue,
+) -> JobSpec:
+    """Return the job of goals for the repository around the folder `here`.
+
+    `project` is its convoy.toml, if the caller has read that already. `confirm_issue` gets each issue of a
+    stranger, and raises unless an agent may read it.
+    """
+    _check_names(options)
+    until, plan, numbers = options.get("until"), options.get("plan", False), options.get("issue")
+    if until is not None:
+        check_campaign(goals, until, "--plan" if plan else "--issue" if numbers else "")
+    if workspace := options.get("workspace", ""):
+        check_workspace(workspace)
+    file, defaults = project or find_defaults(here, find_root(here))
+    includes = options.get("include_uncommitted", False)
+    start = find_start(here, cache, "HEAD", warn, include_uncommitted=includes)
+    chosen = _over_defaults(defaults.moved(file.parent if file else here, start.path), options)
+    pull_request = _for_start(pull_request_of(None, options), start.repository, "HEAD", start.ref, cache)
+    issues: dict[int, str] = {}
+    if numbers:
+        from codeconvoy.orchestrator.actions.pull_requests.issues import read_issue_goals  # slow to import
+
+        remote, trusted = options.get("pr_remote", ""), options.get("trust") or ()
+        for goal in read_issue_goals(start.repository, numbers, remote, trusted, cache):
+            if goal.doubt:
+                warn(_quoted(goal))
+                confirm_issue(goal)
+            else:
+                warn(f"Issue {goal.number}: {goal.text.partition(chr(10))[0]}")
+            issues[goal.number] = goal.text
+    spec = job_of_goals(
+        start, chosen, (*goals, *issues.values()), workspace=workspace, plan=plan, until=until
+    )
+    return _over_job(_with_issues(replace(spec, pull_request=pull_request), tuple(issues)), options)
+
+
+def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn) -> JobSpec:
+    """Return the job of a job file, overridden by the options. convoy.toml does not apply."""
+    _check_names(options)
+    if options.get("until"):
+        raise BadInput("--until", f"{str(path)!r} is a file, not a goal", "Set until in the job file")
+    if options.get("plan"):
+        raise BadInput("GOAL", f"{str(path)!r} is a file, not a goal to plan", "Set planner in the job file")
+    for name in ("issue", "agent"):
+        if options.get(name):
+            raise BadInput(f"--{name}", f"{str(path)!r} has its own tasks", "Leave out the job file")
+    spec, includes = load(path), options.get("include_uncommitted", False)
+    names = ("prepare", "prepare_inputs", "check", "check_report", "recheck", "parallel")
+    own = JobDefaults(budget=spec.budget.usd, **{name: getattr(spec, name) for name in names})
+    chosen = _over_defaults(own, options)
+    ref = choose_ref(
+        spec.repository, spec.ref, cache, warn, include_uncommitted=includes, job_file=path.resolve()
+    )
+    wanted = pull_request_of(spec.pull_request, options)
+    spec = replace(
+        spec,
+        ref=ref,
+        pull_request=_for_start(wanted, spec.repository, spec.ref, ref, cache),
+        budget=replace(spec.budget, usd=chosen.budget),
+        workspace=options.get("workspace") or spec.workspace,
+        **{name: getattr(chosen, name) for name in names},
+    )
+    return _over_job(spec, options)
+
+
+def pull_request_of(known: PullRequestSpec | None, options: JobOptions) -> PullRequestSpec | None:
+    """Return a job's `pull_request`, overridden by the options."""
+    names = ("pr_base", "pr_remote", "pr_fork", "allow_ci_changes", "allow_uncommitted")
+    given = {name.removeprefix("pr_"): value for name in names if (value := options.get(name))}
+    if known is not None or options.get("pr"):
+        return replace(known or PullRequestSpec(), **given)
+    if given.keys() - {"remote"}:  # the remote also has the issues
+        raise BadInput("--pr", "it is missing, and other options need it", "Add --pr")
+    return None
+
+
+def _check_names(options: Mapping[str, object]) -> None:
+    if unknown := sorted(options.keys() - JobOptions.__annotations__):
+        raise TypeError(f"unexpected keyword argument {unknown[0]!r}")
+
+
+def _over_defaults(defaults: JobDefaults, options: Mapping[str, object]) -> JobDefaults:
+    return defaults.overridden(**{key: options.get(key) for key in defaults.__struct_fields__})
+
+
+def _over_job(spec: JobSpec, options: JobOptions) -> JobSpec:
+    """Apply the options that convoy.toml does not have."""
+    return _with_given(
+        spec,
+        accept=_with_given(
+            spec.accept,
+            reviewers=tuple(options.get("review") or ()) or None,
+            tester=options.get("tester"),
+            quorum=options.get("quorum"),
+            arbiter=options.get("arbiter"),
+        ),
+        human=_with_given(spec.human, wait_for_answers=options.get("wait_for_answers")),
+        budget=_with_given(spec.budget, task_usd=options.get("task_budget")),
+        escalate=options.get("escalate"),
+        pilot=options.get("pilot"),
+        forbid_silencing=spec.forbid_silencing or options.get("forbid_silencing"),
+        preflight=spec.preflight and not options.get("no_preflight"),
+        gate=spec.gate and not options.get("no_gate"),
+    )
+
+
+def _with_given(struct: S, **values: Any) -> S:
+    return replace(struct, **{name: value for name, value in values.items() if value is not None})
+
+
+def _for_start(
+    wanted: PullRequestSpec | None, repository: str, ref: str, start: str, cache: Path
+) -> PullRequestSpec | None:
+    """Keep the defaults of `ref` if the job starts from `start`, a commit of the uncommitted files on it."""
+    if wanted is None or start == ref:
+        return wanted
+    if not wanted.allow_uncommitted:
+        reason = "the pull request would publish your uncommitted files"
+        raise BadInput("--include-uncommitted", reason, "Commit them, or add --allow-uncommitted")
+    source = open_source(repository, ref, cache)
+    return find_remotes(source.repo, ref_name(source, ref), wanted)
+
+
+def _quoted(goal: "IssueGoal") -> str:
+    text = "\n".join(f"  | {line}" for line in goal.text.split("\n"))
+    return f"Issue {goal.number} needs your approval, because {goal.doubt}. An agent would get:\n{text}"
+
+
+def _with_issues(spec: JobSpec, issues: Sequence[int]) -> JobSpec:
+    """Link a job's last tasks to these issues. If the tasks are still to be planned, link the whole job."""
+    names = [f"issue-{number}" if spec.tasks else "" for number in issues]
+    first = max(0, len(spec.tasks) - len(issues))
+    named = (replace(task, id=name) for task, name in zip(spec.tasks[first:], names, strict=False))
+    spec = replace(spec, tasks=(*spec.tasks[:first], *named))
+    if spec.pull_request is None:
+        return spec
+    closes = tuple(IssueLink(issue=number, task=name) for number, name in zip(issues, names, strict=True))
+    return replace(spec, pull_request=replace(spec.pull_request, closes=closes))

@@ -1,0 +1,108 @@
+"""Steers the jobs of one connected fleet. If a job is ending, its end is waited for first."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from codeconvoy.orchestrator.actions.cancel import Stopped, cancel, cancel_task
+from codeconvoy.orchestrator.actions.continuation import Continuation
+from codeconvoy.orchestrator.actions.retry import retry, retry_task
+from codeconvoy.orchestrator.actions.tell import add_rule, tell
+from codeconvoy.orchestrator.actions.undo import Undone, undo
+from codeconvoy.orchestrator.fleet.client import user_name
+from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.hosting.local.leases import Say
+from codeconvoy.orchestrator.hosting.local.outages import read_patiently
+from codeconvoy.orchestrator.views.lookup import default_recipient, find_job, find_job_or_task
+from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.schemas.job.state import JobState
+from codeconvoy.workers.tasks.proposal_writer import wait_for
+
+__all__ = ["Steering", "Stopped"]
+
+END_SECONDS = 600.0
+"""How long a job that is ending may take to publish its work."""
+INTERRUPT_SECONDS = 300.0
+"""The same for an interrupted job, whose user waits at the terminal."""
+
+
+@dataclass(frozen=True, slots=True)
+class Steering:
+    """`wanted` is the id of a job or a task, or its first characters. None stands for the latest job.
+
+    Call `retry` and `tell` through `JobControl`, which gives their continuation a job and workers.
+    """
+
+    fleet: Fleet
+    settings: Settings
+    say: Say
+
+    async def retry(self, wanted: str | None, budget: float | None = None) -> Continuation:
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
+        if state is not None:
+            return await self._after_end(partial(retry_task, self.fleet, state.task.task_id, budget))
+        return await self._after_end(partial(retry, self.fleet, job.job_id, budget))
+
+    async def tell(
+        self,
+        wanted: str | None,
+        text: str,
+        budget: float | None = None,
+        *,
+        is_answer: bool = False,
+        seen: int | None = None,
+        question: int = 0,
+    ) -> Continuation:
+        """Send a rule to a job, or a message to a task with the keywords of `actions.tell.tell`."""
+        fleet = self.fleet
+        if wanted is None:
+            wanted = await default_recipient(fleet.jobs(), text, is_answer=is_answer)
+        if not is_answer:
+            job, state = await find_job_or_task(fleet.jobs(), wanted, prefers_task=True)
+            if state is None:
+                if budget is not None:
+                    raise BadInput("--budget", "a rule starts no job", "Leave it out")
+                return Continuation(await add_rule(fleet, job, text))
+        return await self._after_end(
+            partial(tell, fleet, wanted, text, is_answer=is_answer, usd=budget, seen=seen, question=question)
+        )
+
+    async def cancel(self, wanted: str | None, reason: str = "", *, waits: bool = True) -> JobState | Stopped:
+        """Stop a task, and wait for that if `waits`. Or ask a job to end, and return it as it was."""
+        job, state = await find_job_or_task(self.fleet.jobs(), wanted)
+        if state is not None:
+            return await cancel_task(self.fleet, state.task.task_id, reason, waits=waits)
+        if not (job.ended or job.is_cancel_requested):
+            await cancel(self.fleet, job.job_id, user_name(), reason)
+        return job
+
+    async def interrupt(self, job_id: str) -> bool:
+        """Cancel a job whose fleet is about to stop, and return whether it has ended in time."""
+        await cancel(self.fleet, job_id, user_name(), "interrupted")
+        return await self._poll_end(job_id, INTERRUPT_SECONDS) is not None
+
+    async def undo(self, wanted: str | None, paths: Sequence[str] = ()) -> Undone:
+        job = await find_job(self.fleet.jobs(), wanted)
+        if job.ends_as is not None and not job.ended:
+            job = await self.wait_for_end(job.job_id)
+        return await undo(self.fleet, job, tuple(paths))
+
+    async def wait_for_end(self, job_id: str) -> JobState:
+        self.say(f"Waiting for job {job_id} to end…")
+        if (job := await self._poll_end(job_id, END_SECONDS)) is None:
+            reason = f"job {job_id} has not ended within {END_SECONDS:.0f} s"
+            raise Unavailable("fleet", reason, f"See what it waits for: convoy watch {job_id}")
+        return job
+
+    async def _poll_end(self, job_id: str, seconds: float) -> JobState | None:
+        async def ended_job() -> JobState | None:
+            job = await read_patiently(partial(self.fleet.jobs().job, job_id), self.settings)
+            return job if job is not None and job.ended else None
+
+        return await wait_for(ended_job, seconds)
+
+    async def _after_end(self, action: Callable[[], Awaitable[Continuation]]) -> Continuation:
+        while (continuation := await action()).is_ending:
+            await self.wait_for_end(continuation.job.job_id)
+        return continuation

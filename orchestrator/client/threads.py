@@ -1,0 +1,41 @@
+"""Runs blocking work that may start a fleet beside an event loop."""
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Future
+from contextlib import AbstractContextManager, asynccontextmanager
+from typing import TypeVar
+
+from codeconvoy.orchestrator.hosting.local.pinned_jars import SHOWS_DOWNLOADS
+
+T = TypeVar("T")
+
+
+def quietly(work: Callable[[], T]) -> T:
+    """Call a function that may start a fleet, in a thread of its own, and print nothing of that."""
+    SHOWS_DOWNLOADS.set(False)
+    return work()
+
+
+@asynccontextmanager
+async def in_thread(context: AbstractContextManager[T]) -> AsyncIterator[T]:
+    """Enter and leave a blocking context in a thread. A caller that is cancelled does not wait for either."""
+    entered, is_done = Future[T](), threading.Event()
+    entered.set_running_or_notify_cancel()  # so that it can't be cancelled
+
+    def hold() -> None:
+        try:
+            with context as value:
+                entered.set_result(value)
+                is_done.wait()
+        except Exception as error:
+            if entered.done():
+                raise
+            entered.set_exception(error)
+
+    threading.Thread(target=quietly, args=(hold,), daemon=True).start()
+    try:
+        yield await asyncio.wrap_future(entered)
+    finally:
+        is_done.set()
